@@ -13,6 +13,7 @@ from twisted.logger import Logger
 
 from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
+from filegrid.head.state.view import View
 from filegrid.levels import Level, known_by
 from filegrid.model import Address, Chunk, digest_of
 from filegrid.net.dial import DataPool
@@ -20,11 +21,10 @@ from filegrid.net.fetching import fetch_chunks
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import ManifestPage
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
-from filegrid.protocol.wire.values_pb2 import ChunkRef, Publish
 
 MAX_BYTES = 64 * 1024 * 1024
 
-EACH_BYTES = 1600
+EACH_BYTES = 400
 """What keeping one takes beside its contents."""
 
 MAX_ASKED = 10_000
@@ -44,13 +44,16 @@ class Hot:
     :param longest: how long a file may be; 0 keeps none.
     """
 
-    def __init__(self, fleet: Fleet, pool: DataPool, longest: Callable[[], int]) -> None:
+    def __init__(
+        self, namespace: View, fleet: Fleet, pool: DataPool, longest: Callable[[], int]
+    ) -> None:
+        self._namespace = namespace
         self._roster = fleet.roster
         self._locations = fleet.locations
         self._pool = pool
         self._longest = longest
-        self._pages: OrderedDict[bytes, ManifestPage | Publish] = OrderedDict()
-        """By content. Before somebody asks for it, as it came: for many nobody ever does."""
+        self._known: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
+        """The bytes of each content, and their digest."""
         self._bytes = 0
         self._asked: OrderedDict[bytes, None] = OrderedDict()
         self._tasks = Tasks("fetching short contents")
@@ -65,23 +68,26 @@ class Hot:
             if outcome.node.version != entry.index:
                 continue
             publish = entry.command.publish
-            # Its client may use the id of a content that is gone once more.
-            self._drop(publish.content_id or entry.command.copy_file.content_id)
-            if publish.data_digest:
-                self._add(publish.content_id, publish, publish.size)
+            content_id = publish.content_id or entry.command.copy_file.content_id
+            self._drop(content_id)  # its client may use the id of one that is gone once more
+            if digest := publish.data_digest:
+                fresh = self._namespace.fresh(content_id)  # so that memory has them once
+                data = fresh.data if fresh and fresh.digest == digest else publish.data
+                self._add(content_id, data, digest)
 
     def fill(self, page: ManifestPage, content_id: bytes) -> bool:
         """Make `page` the manifest of a short file with all its contents, where they are here.
 
         :returns: whether they are.
         """
-        known = self._pages.get(content_id)
+        known = self._known.get(content_id)
         if known is None:
             return False
-        if isinstance(known, Publish):
-            known = self._pages[content_id] = _page(known.size, known.data_digest, known.data)
-        self._pages.move_to_end(content_id)
-        page.CopyFrom(known)
+        self._known.move_to_end(content_id)
+        data, digest = known
+        page.Clear()
+        chunk = page.chunks.add(data=data).chunk
+        chunk.length, chunk.digest = len(data), digest
         return True
 
     def missed(self, content_id: bytes, chunk: Chunk) -> None:
@@ -94,19 +100,18 @@ class Hot:
             elif len(self._tasks) < MAX_FETCHES:
                 self._tasks.begin(self._fetch(content_id, chunk))
 
-    def _add(self, content_id: bytes, page: ManifestPage | Publish, length: int) -> None:
-        if content_id in self._pages:
+    def _add(self, content_id: bytes, data: bytes, digest: bytes) -> None:
+        if content_id in self._known:
             return
-        self._pages[content_id] = page
-        self._bytes += length + EACH_BYTES
+        self._known[content_id] = data, digest
+        self._bytes += len(data) + EACH_BYTES
         while self._bytes > MAX_BYTES:
-            self._drop(next(iter(self._pages)))
+            self._drop(next(iter(self._known)))
 
     def _drop(self, content_id: bytes) -> None:
-        known = self._pages.pop(content_id, None)
+        known = self._known.pop(content_id, None)
         if known is not None:
-            size = known.size if isinstance(known, Publish) else known.chunks[0].chunk.length
-            self._bytes -= size + EACH_BYTES
+            self._bytes -= len(known[0]) + EACH_BYTES
 
     async def _fetch(self, content_id: bytes, chunk: Chunk) -> None:
         for name in self._locations.holders(chunk):
@@ -122,12 +127,5 @@ class Hot:
                 _log.info("{name} gives no contents: {error}", name=name, error=error)
                 continue
             if not isinstance(found, GridError) and digest_of(found) == chunk.digest:
-                page = _page(chunk.length, chunk.digest, bytes(found))
-                self._add(content_id, page, chunk.length)
+                self._add(content_id, bytes(found), chunk.digest)
                 return
-
-
-def _page(length: int, digest: bytes, data: bytes) -> ManifestPage:
-    page = ManifestPage()
-    page.chunks.add(chunk=ChunkRef(length=length, digest=digest), data=data)
-    return page

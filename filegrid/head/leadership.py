@@ -206,7 +206,7 @@ class Leadership:
             ),
             ends=guard.ends,
         )
-        self._hot = Hot(fleet, pool, lambda: self._settling.inline_bytes)
+        self._hot = Hot(namespace, fleet, pool, lambda: self._settling.inline_bytes)
         self._tickets = Tickets(
             namespace,
             runtime.secret_bytes,

@@ -442,6 +442,7 @@ class HeadLog:
                 self.applied_index = max(self.applied_index, entries[-1].index)
                 self._on_applied(entries, outcomes)
                 self._state.commit_soon()
+                self._recent.done_with(min(entries[-1].index, self.followed()))
                 if len(entries) == most < MAX_APPLIED:
                     await deferLater(self._clock, 0)  # they get their answers first
                 if self._namespace.is_long:

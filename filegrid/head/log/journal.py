@@ -40,8 +40,8 @@ class LogSizes:
 
     :ivar segment_bytes: a segment that has so many gets no further group; compaction frees whole
         segments.
-    :ivar recent_entries: kept in memory at least, and twice as many at most, for heads that follow
-        closely; older ones are read from the log. One of 100 bytes takes 1.6 KB there.
+    :ivar recent_entries: kept in memory, and twice as many at most, for heads that are a little
+        behind; older ones are read from the log. One of 100 bytes takes 1.6 KB there.
     :ivar recent_bytes: fewer are kept where these are larger, as those of long files. Memory has
         them twice: as they are sent, and read.
     :ivar checkpoint_entries: how many are applied again after a crash, about: some seconds of work.

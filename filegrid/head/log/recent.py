@@ -8,6 +8,9 @@ from collections.abc import Sequence
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.log.logged import Logged
 
+SPARE_ENTRIES = 64
+"""Stay though nobody is known to need them: a new leader finds others about so far behind."""
+
 
 class Recent:
     """Up to the last entry that was added, without a gap."""
@@ -45,8 +48,16 @@ class Recent:
         count = len(self._entries)
         if count > 2 * sizes.recent_entries or self.bytes > sizes.recent_bytes:
             short_enough = bisect_left(ends, ends[-1] - sizes.recent_bytes // 2)
-            first = max(count - sizes.recent_entries, short_enough)
-            del self._entries[:first], ends[:first]
+            self._forget(max(count - sizes.recent_entries, short_enough))
+
+    def done_with(self, index: int) -> None:
+        """Those up to this one are on disk, applied, and sent: the next ones get their memory while
+        the processor's cache still has it."""
+        if self._entries:
+            self._forget(max(0, index + 1 - SPARE_ENTRIES - self._entries[0].index))
+
+    def _forget(self, count: int) -> None:
+        del self._entries[:count], self._ends[:count]
 
     def clear(self) -> None:
         self._entries.clear()

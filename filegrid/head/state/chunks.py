@@ -112,6 +112,10 @@ class ChunkView:
         """The bytes of a chunk that is not on chunk servers yet; None where it is, or is gone."""
         return waiting.data_of(self.reads, self._fresh, (content_id, index))
 
+    def fresh(self, content_id: bytes) -> Fresh | None:
+        """Such bytes, where memory has them. The database is not asked."""
+        return self._fresh.get(content_id)
+
     def waiting_places(self, content_id: bytes | None = None) -> list[Place]:
         """Where such chunks are: in one content, or in all."""
         if content_id is not None:

@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.inline import Inline
+from filegrid.head.state.inline import Fresh, Inline
 from filegrid.head.state.nodes import Stored
 from filegrid.head.state.parts import (
     MAX_PARTS,
@@ -302,7 +302,7 @@ class Contents:
         )
         self._new_contents.append(row)
         if publish.data_digest:
-            self.inline.add(publish, node.version)
+            self.inline.add(content_id, Fresh(publish.data, publish.data_digest, node.version))
         self._registers.now.chunks += len(new)
         return new
 

@@ -30,9 +30,10 @@ Place = tuple[bytes, int]
 
 
 class Fresh(NamedTuple):
-    """Contents as they came: every look at the bytes in the message makes a copy of them."""
+    """Contents without the message that they came in, which takes twice their memory."""
 
-    publish: wire.Publish
+    data: bytes
+    digest: bytes
     came_at: int
     """The index of their entry in the log."""
 
@@ -42,7 +43,8 @@ class Readable(ChainMap[bytes, Fresh]):
 
     def get(self, key: bytes, default: Any = None) -> Any:
         """Looks once into each; the usual one looks again for what it has found."""
-        return next((found for one in self.maps if (found := one.get(key))), default)
+        fresh, taken = self.maps
+        return fresh.get(key) or taken.get(key, default)
 
 
 _ADD = "INSERT INTO inline VALUES (ROWS)"
@@ -97,11 +99,10 @@ class Inline:
         """Whether some are in the database."""
         return self._registers.now.inline_contents > len(self.fresh)
 
-    def add(self, publish: wire.Publish, index: int) -> None:
-        content_id = publish.content_id
-        self.fresh[content_id] = Fresh(publish, index)
+    def add(self, content_id: bytes, came: Fresh) -> None:
+        self.fresh[content_id] = came
         self._added.append(content_id)
-        self._count(1, publish.size)
+        self._count(1, len(came.data))
 
     def share(self, shared: Sequence[Row]) -> None:
         """Copy what contents have here to a new one.
@@ -117,7 +118,7 @@ class Inline:
     def drop(self, content_id: bytes, position: int) -> bool:
         """Whether it was here."""
         if position == 0 and content_id in self.fresh:
-            self._count(-1, -self._take(content_id).publish.size)
+            self._count(-1, -len(self._take(content_id).data))
             return True
         if not self._has_written:
             return False
@@ -147,7 +148,7 @@ class Inline:
     def write(self, content_ids: Iterable[bytes] | None = None) -> None:
         """Have these in the database, or all."""
         wanted = self.fresh if content_ids is None else self.fresh.keys() & content_ids
-        rows = [(one, 0, self._take(one).publish.data) for one in sorted(wanted)]
+        rows = [(one, 0, self._take(one).data) for one in sorted(wanted)]
         write_rows(self._database, _ADD, rows)
 
     def _take(self, content_id: bytes) -> Fresh:
@@ -171,18 +172,18 @@ class Inline:
 
         :returns: how many these were.
         """
-        came = [Fresh(one.command.publish, one.index) for one in entries]
+        came = [(one.command.publish, one.index) for one in entries]
         # Whoever got no answer has sent the same again.
-        came = [one for one in came if one.publish.content_id not in self.fresh]
-        keys = [(one.publish.content_id,) for one in came if one.publish.data_digest]
+        came = [(one, index) for one, index in came if one.content_id not in self.fresh]
+        keys = [(one.content_id,) for one, _ in came if one.data_digest]
         lacking = set(read_rows(self._database, _LACKING, keys))
         # Another publication may have named the same content, and been refused. Of a longer chunk,
         # which is made of parts, its writer alone says the digest.
-        found: dict[bytes, Fresh] = {}
-        for one in came:
-            publish = one.publish
-            if (publish.content_id, publish.size, publish.data_digest) in lacking:
-                found[publish.content_id] = one
+        found = {
+            one.content_id: Fresh(one.data, one.data_digest, index)
+            for one, index in came
+            if (one.content_id, one.size, one.data_digest) in lacking
+        }
         self.fresh.update(found)
         return len(found)
 

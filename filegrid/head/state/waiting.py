@@ -49,7 +49,7 @@ def data_of(
 ) -> bytes | None:
     content_id, position = place
     if position == 0 and (kept := fresh.get(content_id)) is not None:
-        return kept.publish.data
+        return kept.data
     row = database.execute(_DATA, place).fetchone()
     return row[0] if row else None
 
@@ -75,8 +75,8 @@ def described(
     for row in list(read_rows(database, _WAITING, wanted)):
         content_id, position, data, digest, *numbers, attributes, parent, name = row
         kept = fresh.get(content_id) if position == 0 else None
-        if kept is not None and kept.publish.data_digest == digest:
-            data = kept.publish.data
+        if kept is not None and kept.digest == digest:
+            data = kept.data
         if data is None:  # settled a moment ago, or its client has used the id again
             continue
         if parent not in folders:
