@@ -130,8 +130,14 @@ def digest_over(digests: Iterable[bytes]) -> Digest:
 _OF_NOTHING = Digest(blake3(b"").digest())  # as of each empty file
 
 
-def digest_of(data: bytes | memoryview) -> Digest:
-    """Of a chunk that is no longer than a block."""
+def digest_of(data: bytes | memoryview, *, among_many: bool = False) -> Digest:
+    """Of a chunk that is no longer than a block.
+
+    :param among_many: whether others are hashed right before or after it. Together they are not
+        little: see :func:`hash_into`.
+    """
+    if among_many:
+        return Digest(blake3(blake3(data).digest()).digest())
     hasher = blake3()
     hash_into(hasher, data)
     return Digest(blake3(hasher.digest()).digest())

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
+from typing import TypeAlias
 
 from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
@@ -17,6 +18,8 @@ from filegrid.client.batching import Asked, Batches
 from filegrid.errors import GridError, InvalidRequest, from_fault
 from filegrid.net.link import Link
 from filegrid.net.tasks import Tasks
+from filegrid.protocol.connection import Written, tags_by_type
+from filegrid.protocol.frames import embed, tag
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
@@ -35,23 +38,27 @@ MAX_CHANGE_BYTES = 4096
 MAX_BYTES = 256 * 1024
 """Of all that travel together: far below the limit of a frame."""
 
-_FIELDS = {
-    wire.Publish: "publish",
-    wire.CopyFile: "copy_file",
-    wire.Rename: "rename",
-    wire.Remove: "remove",
-    wire.MakeFolder: "make_folder",
-}
+_CHANGES = tag(head_pb2.ChangeMany.CHANGES_FIELD_NUMBER)
+_ONCE = tag(head_pb2.ChangeMany.Change.ONCE_FIELD_NUMBER)
+_KINDS = tags_by_type(head_pb2.ChangeMany.Change.DESCRIPTOR.oneofs_by_name["change"])
+
+Packed: TypeAlias = tuple[Written, wire.Once]
+"""A change as bytes, and its identity. It is written out once, however often it is sent."""
+
+
+def pack(request: Message, once: wire.Once) -> Packed | None:
+    """None where it has to travel alone."""
+    if request.DESCRIPTOR.full_name not in _KINDS:
+        return None
+    written = Written.of(request)
+    contents = len(request.data) if isinstance(request, wire.Publish) else 0
+    return (written, once) if len(written.data) - contents <= MAX_CHANGE_BYTES else None
 
 
 class _Change(Asked[Message]):
-    def __init__(
-        self, request: Message, length: int, once: wire.Once, timeout_seconds: float
-    ) -> None:
+    def __init__(self, packed: Packed, timeout_seconds: float) -> None:
         super().__init__()
-        self.request = request
-        self.length = length
-        self.once = once
+        self.request, self.once = packed
         self.timeout_seconds = timeout_seconds
 
 
@@ -67,19 +74,9 @@ class Bundles:
         self._links: dict[Link, Batches[_Change]] = {}
         self._tasks = Tasks("sending changes")
 
-    def length_of(self, request: Message) -> int:
-        """How long it is; 0 where it has to travel alone."""
-        if type(request) not in _FIELDS:
-            return 0
-        length = request.ByteSize()
-        contents = len(request.data) if isinstance(request, wire.Publish) else 0
-        return length if length - contents <= MAX_CHANGE_BYTES else 0
-
-    def call(
-        self, link: Link, request: Message, length: int, once: wire.Once, timeout_seconds: float
-    ) -> Deferred[Message]:
+    def call(self, link: Link, packed: Packed, timeout_seconds: float) -> Deferred[Message]:
         """As :meth:`Link.call`, with whatever else is asked for in this turn."""
-        change = _Change(request, length, once, timeout_seconds)
+        change = _Change(packed, timeout_seconds)
         self._of(link).add(change)
         return change.answer
 
@@ -91,7 +88,7 @@ class Bundles:
         timeout_seconds: float,
     ) -> Sequence[Message | GridError]:
         """As :meth:`call`, of some that are known to go together; `MAX_CHANGES` at most."""
-        changes = list(zip(requests, numbers, strict=True))
+        changes = list(zip(map(Written.of, requests), numbers, strict=True))
         return await _ask_all(link, self._acting_for, changes, timeout_seconds)
 
     async def close(self) -> None:
@@ -116,7 +113,7 @@ def _count(waiting: Sequence[_Change]) -> int:
     """How many go together, from the first on."""
     size = 0
     for count, one in enumerate(waiting):
-        size += one.length
+        size += len(one.request.data)
         if count == MAX_TOGETHER or (count and size > MAX_BYTES):
             return count
     return len(waiting)
@@ -144,19 +141,24 @@ async def _ask(link: Link, acting_for: str, changes: Sequence[_Change]) -> None:
             one.done(outcome)
 
 
+def _as_one(changes: Sequence[Packed]) -> Written:
+    """A ChangeMany of these. Their contents are copied once, and not into a message and out."""
+    pieces: list[bytes] = []
+    for (kind, data), once in changes:
+        number = once.SerializeToString()
+        before = embed(_ONCE, len(number)) + number + embed(_KINDS[kind.full_name], len(data))
+        pieces += embed(_CHANGES, len(before) + len(data)), before, data
+    return Written(head_pb2.ChangeMany.DESCRIPTOR, b"".join(pieces))
+
+
 async def _ask_all(
     link: Link,
     acting_for: str,
-    changes: Sequence[tuple[Message, wire.Once]],
+    changes: Sequence[Packed],
     timeout_seconds: float,
 ) -> Sequence[Message | GridError]:
-    request = head_pb2.ChangeMany()
-    for change, once in changes:
-        added = request.changes.add()
-        added.once.CopyFrom(once)  # as an argument it would be written out and read
-        getattr(added, _FIELDS[type(change)]).CopyFrom(change)
     answer = await link.call(
-        request, head_pb2.Changed, timeout_seconds=timeout_seconds, acting_for=acting_for
+        _as_one(changes), head_pb2.Changed, timeout_seconds=timeout_seconds, acting_for=acting_for
     )
     if len(answer.outcomes) != len(changes):
         raise InvalidRequest("the head answered another number of changes than it was asked for")

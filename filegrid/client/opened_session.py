@@ -64,6 +64,11 @@ class OpenedSession:
         self._uploads.pop(number_of(content_id), None)
 
     @property
+    def uploads(self) -> int:
+        """How many are under way."""
+        return len(self._uploads)
+
+    @property
     def ended_below(self) -> int:
         """All uploads whose contents have lower numbers than this have ended, and so has what they
         made: an upload numbers its content first."""

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from filegrid.client.bundles import Bundles
+from filegrid.client.bundles import Bundles, pack
 from filegrid.client.heads import Heads
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.patience import MAX_PAUSE_SECONDS, Patience, in_vain
@@ -357,9 +357,9 @@ class Session:
         """:param doubtful: whether a head may have taken the change."""
         said: Unavailable | None = None  # by a head that may lead
         attempt_seconds = FIRST_ATTEMPT_SECONDS
-        length = 0 if once is None else self._bundles.length_of(request)
-        is_alone = not length
-        work_seconds = request.ByteSize() / WORK_BYTES if is_alone and once is not None else 0.0
+        packed = None if once is None else pack(request, once)
+        is_long = once is not None and packed is None
+        work_seconds = request.ByteSize() / WORK_BYTES if is_long else 0.0
         while True:
             try:
                 address, link = self._heads.best() or await self._heads.link(patience)
@@ -370,7 +370,7 @@ class Session:
             timeout_seconds = min(attempt_seconds, patience.left_seconds) + work_seconds
             asked_at = self.runtime.clock.seconds()
             try:
-                if once is None or is_alone:
+                if packed is None:
                     return await link.call(
                         request,
                         answer,
@@ -379,7 +379,7 @@ class Session:
                         acting_for=self._acting_for,
                         at_once=True,  # what is asked for in one turn has come together already
                     )
-                found = await self._bundles.call(link, request, length, once, timeout_seconds)
+                found = await self._bundles.call(link, packed, timeout_seconds)
                 return expect(answer, found, link.peer)
             except NoSpace as error:  # an earlier try may have been applied all the same
                 raise (self._given_up(request, error, doubtful) if doubtful else error) from None

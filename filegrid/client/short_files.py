@@ -29,7 +29,7 @@ async def publish_along(
     :param request: of a file for which :meth:`OpenedSession.takes_inline` is true.
     :returns: None where they have to go to chunk servers first.
     """
-    _fill(request, data)
+    _fill(session, request, data)
     try:
         return await access.session.change(request, Node, session, gives_way=bool(data))
     except (Busy, NotInline) as error:
@@ -39,9 +39,9 @@ async def publish_along(
         return None
 
 
-def _fill(request: Publish, data: bytes) -> None:
+def _fill(session: OpenedSession, request: Publish, data: bytes) -> None:
     request.data = data
-    request.digest = digest_over([digest_of(data)] if data else [])
+    request.digest = digest_over([digest_of(data, among_many=session.uploads > 1)] if data else [])
 
 
 def _learn(access: Access, session: OpenedSession, request: Publish, said: object) -> None:
@@ -87,7 +87,7 @@ async def publish_short(
         for one in files
     ]
     for request, one in zip(requests, files, strict=True):
-        _fill(request, one.data)
+        _fill(session, request, one.data)
     try:
         outcomes = await access.session.change_together(requests, Node, session)
     finally:

@@ -62,7 +62,7 @@ class Verbs:
         collector: Collector,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         propose_many: Callable[
-            [Sequence[journal.Command]], Awaitable[list[journal.Outcome | GridError]]
+            [Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]
         ],
         status: Callable[[], head_pb2.Status],
         manifests: Manifests,
@@ -141,7 +141,7 @@ class Verbs:
         """Several at once; each has an answer of its own, whatever becomes of the others."""
         if len(request.changes) > MAX_CHANGES:
             raise InvalidRequest(f"at most {MAX_CHANGES} changes can be made together")
-        commands: list[journal.Command] = []
+        entries: list[journal.Entry] = []
         refused: dict[int, GridError] = {}
         blank = self._blank(caller)
         for index, one in enumerate(request.changes):
@@ -149,11 +149,11 @@ class Verbs:
             if kind is None or not one.HasField("once"):
                 raise InvalidRequest("a change needs a session and a sequence number")
             try:
-                commands.append(self._to_command(blank, getattr(one, kind), one.once))
+                entries.append(self._to_entry(blank, getattr(one, kind), one.once, among_many=True))
             except GridError as error:
                 refused[index] = error
         answer = head_pb2.Changed()
-        made = iter(await self._propose_many(commands))
+        made = iter(await self._propose_many(entries))
         for index in range(len(request.changes)):
             outcome = refused.get(index) or next(made)
             told = answer.outcomes.add()
@@ -169,7 +169,7 @@ class Verbs:
 
     async def _command(self, caller: Caller, change: Message) -> journal.Outcome:
         once = caller.call.once if caller.call.HasField("once") else None
-        outcome = await self._propose(self._to_command(self._blank(caller), change, once))
+        outcome = await self._propose(self._to_entry(self._blank(caller), change, once).command)
         if outcome.WhichOneof("result") == "fault":
             raise from_fault(outcome.fault)
         return outcome
@@ -185,10 +185,17 @@ class Verbs:
             command.asked_by.CopyFrom(asker_of(caller))
         return command
 
-    def _to_command(
-        self, blank: journal.Command, change: Message, once: values_pb2.Once | None
-    ) -> journal.Command:
-        command = journal.Command()
+    def _to_entry(
+        self,
+        blank: journal.Command,
+        change: Message,
+        once: values_pb2.Once | None,
+        *,
+        among_many: bool = False,
+    ) -> journal.Entry:
+        """:param among_many: as of :func:`digest_of`."""
+        entry = journal.Entry()
+        command = entry.command
         command.CopyFrom(blank)
         if once is not None:
             command.once.CopyFrom(once)
@@ -196,20 +203,22 @@ class Verbs:
         field.CopyFrom(change)
         field.SetInParent()
         if isinstance(field, values_pb2.Publish):
-            self._admit(field, once)
+            self._admit(field, once, among_many)
         elif isinstance(field, values_pb2.CopyFile) and self._settling.is_full:
             self._admit_copy(field, blank.asked_by, once)
         if isinstance(field, _WITH_ATTRIBUTES) and self._level() < Level.ATTRIBUTES:
             field.ClearField("attributes")  # which the writer sees from the answer
-        return command
+        return entry
 
-    def _admit(self, publish: values_pb2.Publish, once: values_pb2.Once | None) -> None:
+    def _admit(
+        self, publish: values_pb2.Publish, once: values_pb2.Once | None, among_many: bool
+    ) -> None:
         """Look at the contents that it may have: no head does that once it is in the log.
 
         :raises Busy: where the heads do not take them now.
         """
         data = publish.data
-        publish.data_digest = digest_of(data) if data else b""
+        publish.data_digest = digest_of(data, among_many=among_many) if data else b""
         if not data:
             return
         if len(data) != publish.size:

@@ -74,7 +74,8 @@ _ROLES = {
 ROLE_ON_WIRE = {role: number for number, role in _ROLES.items()}
 
 
-def _tags_by_type(oneof: OneofDescriptor) -> dict[str, bytes]:
+def tags_by_type(oneof: OneofDescriptor) -> dict[str, bytes]:
+    """What stands before each kind of message in it, by the full name of that kind."""
     return {
         field.message_type.full_name: tag(field.number)
         for field in oneof.fields
@@ -86,8 +87,8 @@ TOLD = frozenset({"elect", "probe", "changes"})
 """What may be said without waiting for an answer. Who does that has no number of calls in flight
 that could grow too large, so only what is handled at once belongs here."""
 
-_REQUEST_TAG = _tags_by_type(wire.Call.DESCRIPTOR.oneofs_by_name["request"])
-_ANSWER_TAG = _tags_by_type(wire.Reply.DESCRIPTOR.oneofs_by_name["outcome"])
+_REQUEST_TAG = tags_by_type(wire.Call.DESCRIPTOR.oneofs_by_name["request"])
+_ANSWER_TAG = tags_by_type(wire.Reply.DESCRIPTOR.oneofs_by_name["outcome"])
 _CALL_TAG = tag(wire.Frame.CALL_FIELD_NUMBER)
 _REPLY_TAG = tag(wire.Frame.REPLY_FIELD_NUMBER)
 
@@ -97,6 +98,10 @@ class Written(NamedTuple):
 
     DESCRIPTOR: Descriptor
     data: bytes
+
+    @classmethod
+    def of(cls, request: Message) -> Written:
+        return cls(request.DESCRIPTOR, request.SerializeToString())
 
     def SerializeToString(self) -> bytes:
         return self.data

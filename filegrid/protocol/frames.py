@@ -17,6 +17,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from enum import Enum
+from functools import lru_cache
 
 from google.protobuf.message import DecodeError
 
@@ -66,6 +67,7 @@ def tag(field_number: int) -> bytes:
     return _varint(field_number << 3 | 2)
 
 
+@lru_cache(maxsize=1024)
 def embed(tag: bytes, length: int) -> bytes:
     """What makes so many bytes, which follow, a field of a message, whose other fields may stand
     before it.
@@ -116,7 +118,7 @@ class FrameDecoder:
             self._body_left = frame.body_bytes
             yield frame
 
-    def _take_header(self, view: memoryview, at: int) -> tuple[bytes | memoryview | None, int]:
+    def _take_header(self, view: memoryview, at: int) -> tuple[memoryview | None, int]:
         """A whole header and where it ends, or None once all bytes are kept for later."""
         if not self._partial and len(view) - at >= _LENGTH.size:
             start = at + _LENGTH.size
@@ -130,7 +132,7 @@ class FrameDecoder:
         at = self._keep(view, at, whole)
         if len(self._partial) < whole:
             return None, at
-        header = bytes(memoryview(self._partial)[_LENGTH.size :])
+        header = memoryview(self._partial)[_LENGTH.size :]
         self._partial = bytearray()
         return header, at
 
@@ -148,9 +150,9 @@ class FrameDecoder:
             )
         return length
 
-    def _parse(self, header: bytes | memoryview) -> Frame:
+    def _parse(self, header: memoryview) -> Frame:
         try:
-            frame = Frame.FromString(bytes(header))
+            frame = Frame.FromString(header)  # type: ignore[arg-type]  # it takes views, too
         except DecodeError as error:
             raise MalformedFrame("a frame is not the protobuf message it should be") from error
         if frame.WhichOneof("kind") is None:

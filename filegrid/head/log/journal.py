@@ -241,7 +241,7 @@ class Journal:
         with grid_errors(self._folder):
             self._close_file()
 
-    def _begin_segment(self, first_index: int, group: bytes, version: int) -> None:
+    def _begin_segment(self, first_index: int, group: bytearray, version: int) -> None:
         self._close_file()
         path = path_of(self._folder, first_index)
         self._file = self._disk.create(path)

@@ -79,7 +79,7 @@ class _Call:
 class _Proposal(NamedTuple):
     """A command that waits for its turn, or for its outcome."""
 
-    command: Command
+    entry: Entry
     call: _Call
     place: int  # in its call
 
@@ -184,24 +184,29 @@ class Ledger:
         :raises UnsupportedVersion: where a head would not know it; it names that head.
         :raises NotLeader: where the term has ended; it may or may not become part of the log.
         """
-        (outcome,) = await self.propose_many([command])
+        entry = Entry()
+        entry.command.CopyFrom(command)  # as an argument it would be written out and read
+        (outcome,) = await self.propose_many([entry])
         if isinstance(outcome, GridError):
             # Thousands may be told the same: the error would keep the frames of them all.
             raise outcome.with_traceback(None)
         return outcome
 
-    async def propose_many(self, commands: Sequence[Command]) -> list[Outcome | GridError]:
-        """As :meth:`propose`, for each; in one group, where there is room for all in it."""
-        if not commands:
+    async def propose_many(self, entries: Sequence[Entry]) -> list[Outcome | GridError]:
+        """As :meth:`propose`, for each; in one group, where there is room for all in it.
+
+        :param entries: each with its command alone. They are the log's from now on.
+        """
+        if not entries:
             return []
-        call = _Call(len(commands), self._clock.seconds(), self._withdraw)
-        for place, command in enumerate(commands):
+        call = _Call(len(entries), self._clock.seconds(), self._withdraw)
+        for place, entry in enumerate(entries):
             try:
-                self._admit(command)
+                self._admit(entry.command)
             except GridError as error:
                 call.came_to(place, error)
             else:
-                self._waiting.append(_Proposal(command, call, place))
+                self._waiting.append(_Proposal(entry, call, place))
         if self._waiting and self._wake is not None and not self._waking:
             self._waking = True
             self._clock.callLater(0, self._turn)  # what else comes in this turn joins the group
@@ -266,10 +271,10 @@ class Ledger:
         while self._waiting and len(entries) < MAX_GROUP_ENTRIES and size < MAX_GROUP_BYTES:
             proposal = self._waiting.popleft()
             index = self._log.last_index + 1 + len(entries)
-            command = proposal.command
+            entry = proposal.entry
+            entry.epoch, entry.index = self.epoch, index
+            command = entry.command
             command.log_time_ms, command.wall_ms = log_time_ms, wall_ms
-            entry = Entry(epoch=self.epoch, index=index)
-            entry.command.CopyFrom(command)  # as an argument it would be written out and read
             logged = Logged.of(entry)
             length = len(logged.data)
             if length > MAX_ENTRY_BYTES:

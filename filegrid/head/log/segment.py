@@ -79,15 +79,17 @@ def encode_header(first_index: int, version: int = 1) -> bytes:
     return header + _checksum(header)
 
 
-def encode_group(entries: Sequence[Logged]) -> bytes:
+def encode_group(entries: Sequence[Logged]) -> bytearray:
     """One group of at least one entry."""
-    payload = b"".join(
-        [piece for one in entries for piece in (_LENGTH.pack(len(one.data)), one.data)]
-    )
-    assert len(payload) <= MAX_GROUP_BYTES, len(payload)
+    payload = [piece for one in entries for piece in (_LENGTH.pack(len(one.data)), one.data)]
+    length = sum(map(len, payload))
+    assert length <= MAX_GROUP_BYTES, length
     first, last = entries[0], entries[-1]
-    head = _GROUP.pack(_GROUP_MAGIC, len(payload), first.index, last.index, last.epoch)
-    return b"".join([head, _checksum(head, payload), payload])
+    head = _GROUP.pack(_GROUP_MAGIC, length, first.index, last.index, last.epoch)
+    # What is hashed lies in one piece at first, and then its head makes room for the checksum.
+    group = bytearray().join([bytes(_CHECKSUM_BYTES), head, *payload])
+    group[:_GROUP_BYTES] = head + _checksum(memoryview(group)[_CHECKSUM_BYTES:])
+    return group
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -172,7 +174,7 @@ def decode_group(data: bytes, offset: int) -> Group | None:
     return Group(offset=offset, end=end, first_index=first, last_index=last, last_epoch=epoch)
 
 
-def written(group: bytes, offset: int) -> Group:
+def written(group: bytearray, offset: int) -> Group:
     """Of :func:`encode_group`'s bytes, at `offset`."""
     _, length, first, last, epoch = _GROUP.unpack_from(group)
     end = offset + _GROUP_BYTES + length

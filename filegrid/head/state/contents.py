@@ -6,7 +6,7 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.inline import Fresh, Inline
+from filegrid.head.state.inline import Fresh, Inline, check_short
 from filegrid.head.state.nodes import Stored
 from filegrid.head.state.parts import (
     MAX_PARTS,
@@ -191,6 +191,9 @@ class Contents:
             raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", publish.path)
         if not 0 < chunk_bytes <= MAX_CHUNK_BYTES or chunk_bytes % BLOCK_BYTES:
             raise InvalidRequest(f"chunk_bytes is a multiple of {BLOCK_BYTES}", publish.path)
+        if publish.data_digest:
+            check_short(publish, replication)
+            return 1
         count = -(-size // chunk_bytes)
         if base or publish.first_index:
             shapes = list(self._shapes(publish, base, chunks))
@@ -283,7 +286,10 @@ class Contents:
         """
         content_id, first = publish.content_id, publish.first_index
         new = self._continue(publish, base, changed) if first else []
-        if first and publish.kept_bytes:
+        if digest := publish.data_digest:
+            self._new_chunks.append((content_id, 0, b"", node.size, digest))
+            self.inline.add(content_id, Fresh(publish.data, digest, node.version))
+        elif first and publish.kept_bytes:
             self._add_part(publish, base, chunks[-1])
             self._add_chunks(content_id, first, chunks[:-1])
         else:
@@ -301,8 +307,6 @@ class Contents:
             int(asked),
         )
         self._new_contents.append(row)
-        if publish.data_digest:
-            self.inline.add(content_id, Fresh(publish.data, publish.data_digest, node.version))
         self._registers.now.chunks += len(new)
         return new
 

@@ -12,7 +12,7 @@ from filegrid.errors import (
     IsAFolder,
     NotAFolder,
 )
-from filegrid.head.state import events, inline
+from filegrid.head.state import events
 from filegrid.head.state.attributes import changed, checked, of_version
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.history import (
@@ -110,15 +110,9 @@ class Files:
         old = self._tree.child(parent, names[-1].encode())
         base = self._check_base(change, old, path)
         self._contents.check_id(change.content_id, session)
-        is_inline = bool(change.data_digest)  # to look at the contents would copy them
-        if is_inline:
-            chunks, changed = [inline.chunk_of(change)], list[Chunk]()
-        else:
-            chunks, changed = self._new_chunks(change, session)
+        chunks, changed = self._new_chunks(change, session)
         self._contents.check_staged(change.content_id, first_new(change), change.first_index)
         replication, asked = self._replication_of(change, parent, old, entry)
-        if is_inline:
-            inline.check_few(change, replication)
         count = self._contents.check_whole(change, replication, base, chunks)
         attributes = of_version(change, old)
         gain = Gain(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
@@ -156,6 +150,8 @@ class Files:
         self, change: wire.Publish, session: SessionId
     ) -> tuple[list[Chunk], list[Chunk]]:
         """Those behind what is inherited, and those in the place of some of that."""
+        if change.data_digest:  # to look at the contents would copy them
+            return [], []
         if not change.kept_bytes and not change.changed:
             return self._contents.new_chunks(change.chunks, session), []
         refs = [*change.chunks, change.added] if change.kept_bytes else [*change.chunks]

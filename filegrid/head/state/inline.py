@@ -21,7 +21,7 @@ from filegrid.errors import InvalidRequest, NotInline
 from filegrid.head.state.parts import first_part
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import RegisterFile
-from filegrid.model import MAX_INLINE_BYTES, Chunk, ChunkId, Digest
+from filegrid.model import MAX_INLINE_BYTES, Chunk, digest_over
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.journal_pb2 import Entry
 
@@ -157,8 +157,9 @@ class Inline:
         return taken
 
     def _count(self, contents: int, size: int) -> None:
-        self._registers.now.inline_contents += contents
-        self._registers.now.inline_bytes += size
+        now = self._registers.now
+        now.inline_contents += contents
+        now.inline_bytes += size
 
     # What only the log has, after a start
 
@@ -222,15 +223,15 @@ class Inline:
         self.end()
 
 
-def chunk_of(publish: wire.Publish) -> Chunk:
-    """The only chunk of a file that comes with its contents, as the leader has seen them."""
+def check_short(publish: wire.Publish, replication: int) -> None:
+    """A file may come with its contents, which the leader has seen: they are its only chunk.
+
+    :raises NotInline: where so many heads do not have it as the file wants replicas.
+    """
     others = publish.chunks or publish.first_index or publish.inherited_chunks or publish.kept_bytes
-    if others or publish.size > MAX_INLINE_BYTES:
+    if others or not 0 < publish.size <= MAX_INLINE_BYTES:
         raise InvalidRequest("only a short file comes with its contents", publish.path)
-    return Chunk(ChunkId(b""), publish.size, Digest(publish.data_digest))
-
-
-def check_few(publish: wire.Publish, replication: int) -> None:
-    """:raises NotInline: where so many heads do not have it as the file wants replicas."""
+    if digest_over([publish.data_digest]) != publish.digest:
+        raise InvalidRequest("the digest is not that of the contents", publish.path)
     if replication > publish.most_replicas:
         raise NotInline("it has to go to chunk servers at once", publish.path)
