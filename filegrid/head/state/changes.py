@@ -154,8 +154,8 @@ class Changes:
             kind = command.WhichOneof("change")
             try:
                 if kind == "publish":
-                    publishes.append(command.publish)
-                    paths.append(split_path(command.publish.path))
+                    publishes.append(publish := command.publish)
+                    paths.append(split_path(publish.path))
                 elif kind == "copy_file":
                     paths += [split_path(source.path) for source in command.copy_file.sources]
                     paths.append(split_path(command.copy_file.target))
@@ -178,14 +178,14 @@ class Changes:
         """
         now = self._registers.now
         entry = as_of(entry, now.level)
-        need_known(entry)
         command = entry.command
-        now.log_time_ms = max(now.log_time_ms, command.log_time_ms)
         kind = command.WhichOneof("change") or ""
         change = getattr(command, kind, None)
         alone = kind not in _TOGETHER
         if alone:
+            need_known(entry)
             self._write()
+        now.log_time_ms = max(now.log_time_ms, command.log_time_ms)
         try:
             if kind in self._of_clients:
                 outcome = self._apply_once(kind, change, entry)
@@ -207,7 +207,7 @@ class Changes:
 
     def _note_operation(self, kind: str, change: Any, entry: journal.Entry) -> None:
         """What somebody did that is not told yet, as of a file, was done to the grid itself."""
-        is_told = self._history.noted_index == entry.index or kind in _TOLD
+        is_told = kind in _TOLD or self._history.noted_index == entry.index
         if not is_told and (entry.command.asked_by.name or kind == "raise_level"):
             path, text = describe(change)
             self._history.note(entry, kind, path, text=text)

@@ -294,7 +294,8 @@ class Contents:
             self._add_chunks(content_id, first, chunks[:-1])
         else:
             self._add_chunks(content_id, first, chunks)
-        new += [one.id for chunk in chunks for one in chunk.stored]
+        for chunk in chunks:
+            new += [one.id for one in chunk.stored]
         self._unused.discard(content_id)
         row = (
             content_id,

@@ -8,7 +8,6 @@ no earlier one comes to: who saw changes that a restore undid is never told that
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Mapping
 from typing import Any
 
 from filegrid.errors import HistoryGone
@@ -64,7 +63,7 @@ class History:
         self._database = database
         self._registers = registers
         self.noted_index = 0
-        self._noted: list[tuple[journal.Entry, Mapping[str, Any]]] = []  # not written yet
+        self._noted: list[Change] = []  # not written yet
         self._sums: tuple[int, int, int] | None = None  # last number, count and bytes of the table
 
     def note(self, entry: journal.Entry, kind: str, path: str, **more: Any) -> None:
@@ -72,9 +71,7 @@ class History:
 
         :param more: other fields of wire.Change.
         """
-        if self._registers.now.level >= Level.RIGHTS:
-            self.noted_index = entry.index
-            self._noted.append((entry, {"kind": kind, "path": path, **more}))
+        self._note(entry, Change(kind=kind, path=path, **more))
 
     def touched(
         self, entry: journal.Entry, kind: str, path: str, node: Stored, folder: int = 0, **more: Any
@@ -83,9 +80,21 @@ class History:
 
         :param folder: in which it is now, if that is another one.
         """
+        change = Change(**more)  # to set a field takes half as long as to pass it
+        change.kind, change.path = kind, path
+        change.version, change.folder = node.version, folder or node.parent
         if node.is_folder:
-            more.update(is_folder=True, node=node.id)
-        self.note(entry, kind, path, version=node.version, folder=folder or node.parent, **more)
+            change.is_folder, change.node = True, node.id
+        self._note(entry, change)
+
+    def _note(self, entry: journal.Entry, change: Change) -> None:
+        if self._registers.now.level >= Level.RIGHTS:
+            command = entry.command
+            asker = command.asked_by
+            change.at_ms = command.wall_ms
+            change.who, change.host = asker.name or command.client, asker.host
+            self.noted_index = entry.index
+            self._noted.append(change)
 
     def write(self) -> None:
         """Bring the table up to all changes so far: together they take half the time."""
@@ -95,11 +104,7 @@ class History:
         last, count, size = self._sums or self._database.execute(_SUMS).fetchone()
         last = max(last, self._registers.now.lineage - 1 << _LINEAGE_BITS)
         rows: list[Row] = []
-        for entry, said in noted:
-            command = entry.command
-            asker = command.asked_by
-            who = asker.name or command.client
-            change = Change(at_ms=command.wall_ms, who=who, host=asker.host, **said)
+        for change in noted:
             stored = change.SerializeToString(deterministic=True)
             last, count, size = last + 1, count + 1, size + len(stored)
             rows.append((last, stored))

@@ -184,21 +184,9 @@ class Tree:
         attributes: bytes | None = None,
     ) -> Stored:
         """A new file of this content, whose own columns and chunks are not stored here."""
-        node = Stored(
-            parent=parent,
-            name=name,
-            id=self._new_id(),
-            kind=FILE,
-            mtime_ms=mtime_ms,
-            version=version,
-            content_id=content.content_id,
-            size=content.size,
-            digest=content.digest,
-            replication=replication,
-            chunk_bytes=content.chunk_bytes,
-            chunk_count=chunk_count,
-            attributes=attributes,
-        )
+        own = (parent, name, self._new_id(), FILE, mtime_ms, version, content.content_id)
+        inside = (content.size, content.digest, replication, content.chunk_bytes, chunk_count)
+        node = Stored(*own, *inside, attributes)
         self._put(node)
         self._note_attributes(node.id, attributes)
         self.note(parent, 1, content.size)
