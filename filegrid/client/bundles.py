@@ -25,7 +25,7 @@ from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
-MAX_TOGETHER = 16
+MAX_TOGETHER = 32
 """More saves little, and all who share a call wait for its last change: then head and client take
 turns instead of working side by side."""
 

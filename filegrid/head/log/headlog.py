@@ -441,7 +441,7 @@ class HeadLog:
                 outcomes = await self._state.apply(entries)
                 self.applied_index = max(self.applied_index, entries[-1].index)
                 self._on_applied(entries, outcomes)
-                self._state.commit_soon()
+                self._state.commit_soon(more_come=self.last_index > self.applied_index)
                 self._recent.done_with(min(entries[-1].index, self.followed()))
                 if len(entries) == most < MAX_APPLIED:
                     await deferLater(self._clock, 0)  # they get their answers first

@@ -25,13 +25,14 @@ T = TypeVar("T")
 MAX_APPLIED = 256
 """Entries in one transaction."""
 
-MAX_AT_ONCE = 64
-"""Entries that a leader applies in one turn of the reactor, some 15 ms. With fewer each costs more,
-here and at the clients, which then ask for less at once."""
+MAX_AT_ONCE = 32
+"""Entries that a leader applies in one turn of the reactor, some milliseconds. Their clients go on
+while it applies the next ones; with fewer each costs more, here and there."""
 
-HOLD_SECONDS = 0.0
-"""After which a transaction is committed that was left open: once the answers are on their way. A
-head that starts again knows of its state what is so, and of its log not what was committed."""
+HOLD_SECONDS = 0.03
+"""For which a transaction is left open while more entries are on their way. After the last one it
+is committed as soon as the answers are sent: a head that starts again knows of its state what is so,
+and of its log not what was committed."""
 
 LONG_TURN_SECONDS = 0.05
 SLOW_SECONDS = 10.0
@@ -134,9 +135,14 @@ class StateWork:
         finally:
             self._namespace.copies -= 1
 
-    def commit_soon(self) -> None:
-        if self._namespace.is_held and self._committing is None:
-            self._committing = self._clock.callLater(HOLD_SECONDS, self.commit)
+    def commit_soon(self, *, more_come: bool) -> None:
+        """:param more_come: whether the log has entries that could share the transaction."""
+        if not self._namespace.is_held:
+            return
+        if self._committing is None:
+            self._committing = self._clock.callLater(HOLD_SECONDS if more_come else 0, self.commit)
+        elif not more_come:
+            self._committing.reset(0)
 
     def commit(self) -> None:
         """Let others who open the state see all that was applied."""
