@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple, TypeAlias, cast
 
 from google.protobuf.descriptor import Descriptor, OneofDescriptor
 from google.protobuf.message import Message
@@ -101,7 +101,7 @@ class Written(NamedTuple):
 
     @classmethod
     def of(cls, request: Message) -> Written:
-        return cls(request.DESCRIPTOR, request.SerializeToString())
+        return cls(cast(Descriptor, request.DESCRIPTOR), request.SerializeToString())
 
     def SerializeToString(self) -> bytes:
         return self.data

@@ -31,8 +31,8 @@ while it applies the next ones; with fewer each costs more, here and there."""
 
 HOLD_SECONDS = 0.03
 """For which a transaction is left open while more entries are on their way. After the last one it
-is committed as soon as the answers are sent: a head that starts again knows of its state what is so,
-and of its log not what was committed."""
+is committed as soon as the answers are sent: a head that starts again knows of its state what is
+so, and of its log not what was committed."""
 
 LONG_TURN_SECONDS = 0.05
 SLOW_SECONDS = 10.0
