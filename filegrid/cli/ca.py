@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import click
 
 from filegrid.cli.authority import authority_folder, certificate_file
-from filegrid.cli.main import with_shared_options
+from filegrid.cli.commands import with_shared_options
 from filegrid.cli.output import note, print_json
 from filegrid.cli.revoke import revoke
 from filegrid.errors import AlreadyExists

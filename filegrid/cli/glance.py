@@ -7,8 +7,6 @@ from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING
 
-import click
-
 from filegrid.cli.complete import (
     LIST,
     LISTING,
@@ -19,7 +17,6 @@ from filegrid.cli.complete import (
     list_request,
     names,
 )
-from filegrid.cli.grid import open_grid
 from filegrid.cli.output import Invocation
 from filegrid.cli.question import Questions, Unusual
 
@@ -37,8 +34,8 @@ MORE = 2  # of a listing
 class Glance:
     """Looks as :class:`~filegrid.client.blocking.Grid` does."""
 
-    def __init__(self) -> None:
-        invocation = click.get_current_context().find_object(Invocation) or Invocation()
+    def __init__(self, invocation: Invocation) -> None:
+        self._invocation = invocation
         self._grid: Grid | None = None
         self._questions: Questions | None = None
         if not invocation.trace:
@@ -63,7 +60,9 @@ class Glance:
 
     def client(self) -> Grid:
         """For all else; from now on it also looks."""
-        self._grid = self._grid or open_grid()
+        from filegrid.cli.grid import open_grid
+
+        self._grid = self._grid or open_grid(self._invocation)
         return self._grid
 
     def stat(self, path: str) -> Stat:

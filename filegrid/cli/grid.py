@@ -18,13 +18,13 @@ if TYPE_CHECKING:
 T = TypeVar("T", str, tuple[str, ...])
 
 
-def open_grid() -> Grid:
+def open_grid(invocation: Invocation | None = None) -> Grid:
     """The grid that the command line means."""
     from filegrid import connect
     from filegrid.descriptors import raise_limit
 
     raise_limit()  # large transfers have a connection to each chunk server, and more
-    invocation = click.get_current_context().find_object(Invocation) or Invocation()
+    invocation = invocation or Invocation.current()
     grid = connect(invocation.config_file(), timeout_seconds=invocation.timeout_seconds)
     tell(grid)
     if not invocation.trace:

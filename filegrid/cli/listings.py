@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from filegrid.cli.grid import as_json, grid_paths, human
-from filegrid.cli.output import human_bytes, print_json, shown
+from filegrid.cli.output import Invocation, human_bytes, print_json, shown
 from filegrid.errors import NoSuchPath, NotAFolder
 
 if TYPE_CHECKING:
@@ -41,7 +41,7 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
     from filegrid.cli.glance import Glance
 
     show = partial(line, long=long, human=human)
-    with Glance() as grid:
+    with Glance(Invocation.current()) as grid:
         if not (long or recursive or as_json):
             with suppress(NotAFolder):
                 for name in grid.names(path):
@@ -125,7 +125,7 @@ def stat(path: str, as_json: bool) -> None:
     """
     from filegrid.cli.glance import Glance
 
-    with Glance() as grid:
+    with Glance(Invocation.current()) as grid:
         found = grid.stat(path)
         if as_json:
             chunks = [] if found.is_folder else chunks_document(grid.client(), found)

@@ -1,4 +1,7 @@
-"""What all commands share: the grid that is meant, what they print, how they end."""
+"""What all commands share: the grid that is meant, what they print, how they end.
+
+Click is loaded where it is used: :mod:`filegrid.cli.plain_ls` does without.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +15,6 @@ from importlib import import_module
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, BinaryIO, TextIO
 
-import click
-
 from filegrid.errors import GridError, InvalidRequest, one_line, printable
 
 if TYPE_CHECKING:
@@ -24,6 +25,9 @@ INTERRUPTED = 130
 
 TERMINATED = 143
 """Likewise, by SIGTERM."""
+
+BROKEN_PIPE = 141
+"""Likewise, by SIGPIPE; whoever closed the pipe wanted no more."""
 
 _BUILT_IN = (
     (FileNotFoundError, 3),
@@ -42,6 +46,13 @@ class Invocation(SimpleNamespace):
     timeout_seconds: float | None = None
     trace: bool = False
 
+    @classmethod
+    def current(cls) -> Invocation:
+        """Of the command that click runs."""
+        import click
+
+        return click.get_current_context().find_object(cls) or cls()
+
     def config_file(self) -> Path:
         """:raises filegrid.errors.NoSuchPath: where no configuration is found."""
         from filegrid.client_config import find_client_config
@@ -58,18 +69,20 @@ def print_json(document: object) -> None:
     """One JSON document on standard output."""
     import json
 
-    text = json.dumps(document, ensure_ascii=not _takes_all(sys.stdout), indent=2)
+    import click
+
+    text = json.dumps(document, ensure_ascii=not takes_all(sys.stdout), indent=2)
     click.echo(_FOREIGN.sub(lambda found: f"\\u{ord(found[0]):04x}", text))
 
 
 def escape_foreign() -> None:
     """Let letters that this terminal's encoding does not have be escaped, rather than an error."""
     for stream in (sys.stdout, sys.stderr):
-        if isinstance(stream, io.TextIOWrapper) and not _takes_all(stream):
+        if isinstance(stream, io.TextIOWrapper) and not takes_all(stream):
             stream.reconfigure(errors="backslashreplace")
 
 
-def _takes_all(stream: TextIO | None) -> bool:
+def takes_all(stream: TextIO | None) -> bool:
     """Whether every letter can be written there."""
     encoding = getattr(stream, "encoding", None) or "utf-8"
     return codecs.lookup(encoding).name.startswith("utf")
@@ -84,7 +97,14 @@ def standard_input() -> BinaryIO:
 
 def note(text: str) -> None:
     """Something for a person, beside what was asked for: on standard error."""
+    import click
+
     click.echo(text, err=True)
+
+
+def say_no_more() -> None:
+    """Python flushes standard output once more at the end; let it have somewhere to go."""
+    os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 def human_bytes(count: int) -> str:

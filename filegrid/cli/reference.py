@@ -11,7 +11,7 @@ from inspect import cleandoc
 
 import click
 
-from filegrid.cli.main import cli
+from filegrid.cli.commands import cli
 from filegrid.client_config import ClientConfig
 from filegrid.config import Settings
 from filegrid.schema import Key, keys

@@ -90,6 +90,6 @@ def remove(share_id: str) -> None:
 
 def find_gateway() -> str:
     """The address of one; empty where none is known."""
-    invocation = click.get_current_context().find_object(Invocation) or Invocation()
+    invocation = Invocation.current()
     known = {**read_environment(invocation.config_file().parent), **os.environ}
     return known.get(WEB_URL, "").rstrip("/")

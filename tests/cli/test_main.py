@@ -16,9 +16,10 @@ from unittest import mock
 import click
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli import environment, heads, local_grid, main, nodes
+from filegrid.cli import environment, heads, local_grid, nodes
+from filegrid.cli.commands import Commands, with_shared_options
 from filegrid.cli.local_home import Home, Shape, save_home
-from filegrid.cli.main import run, with_shared_options
+from filegrid.cli.main import run
 from filegrid.cli.output import Invocation, error_line, exit_code
 from filegrid.errors import GridError, InvalidRequest, NoSpace, NoSuchPath, OutcomeUnknown
 
@@ -27,7 +28,7 @@ class RunTest(SynchronousTestCase):
     def command(self, function: Callable[[], object]) -> None:
         """Make `function` the only command."""
         made = with_shared_options(click.Command("do", callback=function))
-        self.patch(main.Commands, "get_command", lambda _, ctx, name: {"do": made}.get(name))
+        self.patch(Commands, "get_command", lambda _, ctx, name: {"do": made}.get(name))
 
     def result(self, *arguments: str) -> tuple[int, str, str]:
         """Exit code, standard output and standard error."""

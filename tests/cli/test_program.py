@@ -10,7 +10,7 @@ from unittest.mock import patch
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli.main import cli
+from filegrid.cli.commands import cli
 from filegrid.cli.program import twistd
 from filegrid.cli.samples import unit
 

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from filegrid.cli import complete
+from filegrid.cli.commands import cli
 from filegrid.cli.completion import described
-from filegrid.cli.main import cli
 from filegrid.cli.reference import reference
 from filegrid.model import Role
 from tests.cli.test_files import CommandCase

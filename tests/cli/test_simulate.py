@@ -9,7 +9,7 @@ from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.inventory import Inventory
-from filegrid.cli.main import cli
+from filegrid.cli.commands import cli
 from filegrid.simulation import campaign
 
 

@@ -21,7 +21,7 @@ from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, ErrorCode, Node
 from tests.functional.test_question import HeadCase
 
 LS = """
-import sys, click, ssl
+import sys, ssl
 needed = set(sys.modules)
 from filegrid.cli import main, question
 question.PATIENCE_SECONDS = question.CONNECT_SECONDS = 15.0  # this machine may have other work
@@ -31,9 +31,9 @@ print(*sys.modules.keys() - needed)
 
 HEAVY = (
     *("blake3", "cryptography", "dataclasses", "google.protobuf", "json", "pathlib", "twisted"),
-    *("filegrid.client", "filegrid.model", "filegrid.schema"),
+    *("click", "filegrid.client", "filegrid.model", "filegrid.schema"),
 )
-"""Each takes milliseconds to load; click and ssl are most of what is left."""
+"""Each takes milliseconds to load; Python itself and ssl are most of what is left."""
 
 
 class Startup(HeadCase):

@@ -19,7 +19,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from filegrid.cli.authority import authority_folder
 from filegrid.cli.ca import ca
-from filegrid.cli.main import cli
+from filegrid.cli.commands import cli
 from filegrid.errors import AlreadyExists, DiskFailed, InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.net.authority import Authority, State, identity_of

@@ -1,0 +1,39 @@
+"""`filegrid ls` with no option but --grid, without click: that would be a quarter of its time."""
+
+from __future__ import annotations
+
+import sys
+
+from filegrid.cli.output import Invocation, shown, takes_all
+from filegrid.errors import NotAFolder
+from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
+
+
+def plain_ls(arguments: list[str]) -> bool:
+    """List a folder, where the command line asks for nothing else.
+
+    :returns: whether it did; all else is for :func:`filegrid.cli.listings.ls`.
+    """
+    words, grid = list(arguments), None
+    if "--grid" in words[:-1]:
+        at = words.index("--grid")
+        grid = words[at + 1]
+        del words[at : at + 2]
+    match words:
+        case ["ls"]:
+            path = "/"
+        case ["ls", path] if path.startswith("/"):
+            split_path(path, MAX_FOUND_PATH_BYTES)
+        case _:
+            return False
+    if not takes_all(sys.stdout):  # click knows what to do about such terminals
+        return False
+    from filegrid.cli.glance import Glance
+
+    try:
+        with Glance(Invocation(grid=grid)) as glance:
+            for name in glance.names(path):
+                print(shown(name))
+    except NotAFolder:
+        return False
+    return True
