@@ -322,6 +322,32 @@ def read_file(disk: Disk, path: str) -> bytes:
         return file.pread(file.size(), 0)
 
 
+def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> bytes:
+    """All of a file, as the disk has it from now on: see :meth:`Disk.settle`.
+
+    Of what a failed sync left unwritten some kernels give zeros then, and others an error. So where
+    memory has all of the file, and the disk has not, it is written again.
+
+    :param is_good: whether what memory shows is worth that.
+    :raises OSError: where it cannot be read, and memory has nothing better.
+    """
+    with closing(disk.open(path)) as file:
+        cached = file.pread_cached(file.size(), 0)
+    disk.settle(path)
+    if cached is None:
+        return read_file(disk, path)
+    shown = bytes(cached)
+    try:
+        data = read_file(disk, path)
+        if data == shown or not is_good(shown):
+            return data
+    except OSError as error:
+        if error.errno != errno.EIO or not is_good(shown):
+            raise
+    replace_file(disk, path, shown)
+    return shown
+
+
 def try_to_write(disk: Disk, folder: str, length: int = 1) -> None:
     """See whether a folder takes a file of so many bytes: a quota shows in nothing else.
 

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from filegrid.ballot import BallotFile
 from filegrid.config import Settings
 from filegrid.datafolder import BEGIN_ANEW, DataFolder
+from filegrid.disk import read_settled
 from filegrid.errors import GridError, IntegrityError, InvalidRequest
 from filegrid.head.disk_space import give_back
 from filegrid.head.log import damage
@@ -20,6 +21,10 @@ from filegrid.head.service import Head
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Identity
 from filegrid.runtime import Disk, Runtime
+
+MAX_WAL_BYTES = 128 * 1024 * 1024
+"""Of SQLite's own log, to be saved from memory, which has it three times meanwhile. As a rule it
+has a quarter of this at most."""
 
 
 def open_head(
@@ -100,10 +105,21 @@ def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Name
     :raises DiskFailed: where it cannot be read or written.
     """
     with damage.told(path):
-        for file in (path, f"{path}-wal"):
-            if disk.exists(file):
-                disk.settle(file)
+        if disk.exists(path):
+            disk.settle(path)
+        if disk.exists(wal := f"{path}-wal"):
+            _settle_wal(disk, wal)
         return kind(disk.database(path), disk.database(path))
+
+
+def _settle_wal(disk: Disk, path: str) -> None:
+    """SQLite's own log, which has checksums: it may be torn, but has to be readable to its end."""
+    with closing(disk.open(path)) as file:
+        is_long = file.size() > MAX_WAL_BYTES
+    if is_long:
+        disk.settle(path)
+    else:
+        read_settled(disk, path, lambda _: True)
 
 
 def _has_voters(log: Journal, namespace: Namespace) -> bool:

@@ -146,21 +146,31 @@ def small_chunks_survive(device: Device) -> None:
         store.verify(chunk)
 
 
-def state_survives(device: Device) -> None:
+def state_survives(device: Device, *, in_wal: bool) -> None:
     """A state that could not be synced says so at once; the next start goes on from what the disk
-    has, rolled forward from the log, and that is there after a loss of power."""
-    path, disk, driver = str(device.folder / "state"), RealDisk(), Driver()
+    has, rolled forward from the log, and that is there after a loss of power.
+
+    :param in_wal: whether SQLite's own log is what could not be written, or else its database.
+    """
+    name = "failed-wal" if in_wal else "failed-database"
+    path, disk, driver = str(device.folder / name), RealDisk(), Driver()
     while len(driver.log) < 1000:
         driver.put(f"/{len(driver.log)}", driver.new_chunk())
 
     def fill() -> None:
         state = open_state(disk, path)
         state.apply(driver.log[:500])
-        state.write_back()
+        if in_wal:
+            state.write_back()
+        else:
+            disk.settle(f"{path}-wal")
 
     def fail() -> None:
         state = open_state(disk, path)
         with suppress(sqlite3.OperationalError):
+            if not in_wal:
+                state.write_back()
+                raise AssertionError("the device did not fail")
             for entry in driver.log[500:]:
                 state.apply([entry])
                 if state.is_long:
@@ -175,7 +185,7 @@ def state_survives(device: Device) -> None:
         state.apply(driver.log[state.applied_index :])
         assert state.checkpoint() == 1000
     with device.after_power_loss() as folder:
-        database = disk.database(str(folder / "state"))
+        database = disk.database(str(folder / name))
         look_for_damage(database)
         assert namespace.Namespace(database).applied_index == 1000
         database.close()
@@ -235,7 +245,8 @@ def main() -> None:
     is_served_unwritten(device)  # first: what has files open cannot be made read-only
     small_chunks_survive(device)
     log_survives(device)
-    state_survives(device)
+    state_survives(device, in_wal=True)
+    state_survives(device, in_wal=False)
 
 
 if __name__ == "__main__":

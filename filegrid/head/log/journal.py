@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 
-from filegrid.disk import grid_errors, read_file, replace_file
+from filegrid.disk import grid_errors, read_settled, replace_file
 from filegrid.errors import DiskFailed, IntegrityError
 from filegrid.head.log.logged import Logged
 from filegrid.head.log.segment import (
@@ -88,7 +89,8 @@ class Journal:
             segments: list[Segment] = []
             for path in paths:
                 expected = segments[-1].last_index + 1 if segments else 0
-                data = _settled(disk, path)
+                # Earlier releases went on after a failed sync: it may be whole in memory alone.
+                data = read_settled(disk, path, partial(is_whole, path))
                 segment = scan(path, data, expected, is_last=path == paths[-1])
                 if segment is None:
                     disk.remove(path)
@@ -298,22 +300,6 @@ class Journal:
             self._failed = True
             yield
         self._failed = False
-
-
-def _settled(disk: Disk, path: str) -> bytes:
-    """A segment as the disk has it; a group whose sync failed may be shown, and not be there.
-
-    Earlier releases took it for written and went on, so that their log may be whole in memory
-    alone. What is whole there is written again before it goes.
-    """
-    with closing(disk.open(path)) as file:
-        shown = file.pread_cached(file.size(), 0)
-    disk.settle(path)
-    data = read_file(disk, path)
-    if shown is None or shown == data or not is_whole(path, bytes(shown)):
-        return data
-    replace_file(disk, path, bytes(shown))
-    return bytes(shown)
 
 
 def path_of(folder: str, first_index: int) -> str:

@@ -155,6 +155,25 @@ class Appending(JournalTestCase):
             self.disk.crash()
             self.assertHolds(Journal.open(self.disk, FOLDER), 1, 6)
 
+    def test_unwritten_is_unreadable(self) -> None:
+        """Where the system refuses to read what it failed to write, memory's copy is saved."""
+        log = self.filled(entries(1, 3))
+        self.disk.fail_next("datasync", errno.EIO)
+        self.assertRaises(DiskFailed, log.append, entries(4, 4))
+        self.disk.kill()
+        self.disk.fail_next("pread", errno.EIO)
+        Journal.open(self.disk, FOLDER)
+        self.disk.crash()
+        self.assertHolds(Journal.open(self.disk, FOLDER), 1, 4)
+
+    def test_unreadable_and_torn(self) -> None:
+        """A copy that is not whole takes the place of nothing."""
+        self.filled(entries(1, 3)).close()
+        with closing(self.disk.open(FIRST, writable=True)) as file:
+            file.truncate(file.size() - 1)
+        self.disk.fail_next("pread", errno.EIO)
+        self.assertRaises(DiskFailed, Journal.open, self.disk, FOLDER)
+
     def test_believed_before(self) -> None:
         """An earlier release went on from what was never written: it is saved from memory."""
         log = self.filled(entries(1, 3))
