@@ -59,6 +59,7 @@ class ShortTests(SynchronousTestCase):
         for length in (0, 1, 1023, 1024, 1025, MAX_NARROW_BYTES, MAX_NARROW_BYTES + 1):
             data = content(length)
             self.assertEqual(digest_of(data), blake3(blake3(data).digest()).digest())
+            self.assertEqual(digest_of(data, among_many=True), digest_of(data))
 
 
 class FileDigestTests(SynchronousTestCase):

@@ -277,6 +277,12 @@ class Names(CommandCase):
         self.assertRegex(lines[2], r"^-  3 +5 \d{4}-\d\d-\d\d \d\d:\d\d:\d\d f$")
         self.assertIn(" 5 bytes ", self.do("ls", "-lh", "/d"))
 
+    def test_plain_ls(self) -> None:
+        """It says and ends the same without options, where click is left out."""
+        paths = ("/d", "/d/", "/d/f", "/d/f/g", "/none", "//", "d", "--grid")
+        for words in ([], ["/d", "/d"], *([path] for path in paths)):
+            self.assertEqual(self.result("ls", *words), self.result("ls", "--timeout", 30, *words))
+
     def test_removed_meanwhile(self) -> None:
         """A folder that somebody removes further on does not end a listing, nor does a walk."""
         self.do("mkdir", "/d/e/x", "/d/z")

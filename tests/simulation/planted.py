@@ -737,7 +737,7 @@ PLANTED: dict[str, Planted] = {
     "full_disks_end_heads": Planted(
         plant=_full_disks_end_heads,
         faults=("full-head",),
-        first_seed=18,
+        first_seed=22,
         seconds=60.0,
         seconds_per_strike=8.0,
     ),

@@ -45,7 +45,7 @@ MAX_BACKLOG_BYTES = 64 * 1024 * 1024
 """Of contents with their names; above that new ones go to chunk servers at once."""
 
 MAX_BACKLOG = 100_000
-"""Likewise, of files: however short, each takes 2 KB of every head's memory."""
+"""Likewise, of files: however short, each takes some 300 bytes of every head's memory."""
 
 MAX_BYTES_PER_SECOND = 32 * 1024 * 1024
 """Likewise: the links between heads are for names and leases (R5)."""

@@ -29,10 +29,12 @@ MAX_AT_ONCE = 32
 """Entries that a leader applies in one turn of the reactor, some milliseconds. Their clients go on
 while it applies the next ones; with fewer each costs more, here and there."""
 
-HOLD_SECONDS = 0.03
-"""For which a transaction is left open while more entries are on their way. After the last one it
-is committed as soon as the answers are sent: a head that starts again knows of its state what is
-so, and of its log not what was committed."""
+HOLD_SECONDS = 0.0
+"""After which a transaction is committed that was left open: once the answers are on their way. A
+head that starts again knows of its state what is so, and of its log not what was committed."""
+
+SHARED_SECONDS = 0.03
+"""Likewise, at the latest, while more entries are on their way."""
 
 LONG_TURN_SECONDS = 0.05
 SLOW_SECONDS = 10.0
@@ -77,6 +79,7 @@ class StateWork:
         self._fail = fail
         self._in_lane = 0  # works that are under way there
         self._committing: IDelayedCall | None = None
+        self._is_shared = False  # whether that waits for more entries
         self._slow_until = -math.inf
         self._full_until = -math.inf
 
@@ -139,10 +142,12 @@ class StateWork:
         """:param more_come: whether the log has entries that could share the transaction."""
         if not self._namespace.is_held:
             return
+        seconds = SHARED_SECONDS if more_come else HOLD_SECONDS
         if self._committing is None:
-            self._committing = self._clock.callLater(HOLD_SECONDS if more_come else 0, self.commit)
-        elif not more_come:
-            self._committing.reset(0)
+            self._committing = self._clock.callLater(seconds, self.commit)
+        elif self._is_shared and not more_come:
+            self._committing.reset(seconds)
+        self._is_shared = more_come
 
     def commit(self) -> None:
         """Let others who open the state see all that was applied."""

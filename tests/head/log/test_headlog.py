@@ -291,6 +291,19 @@ class Replacing(HeadLogTestCase):
         found = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 200)))
         self.assertEqual([entry.index for entry in found], list(range(1, 101)))
 
+    def test_done_with(self) -> None:
+        """Entries leave memory once they are applied and no head that follows lacks them."""
+        self.log.followed = lambda: 100
+        self.accept(message(0, 0, entries(1, 300), commit=200))
+        self.clock.advance(0)
+        self.assertIsNone(self.log._recent.find(1, 1))
+        self.assertTrue(self.log._recent.find(100, 1))
+        self.log.followed = lambda: 300
+        self.accept(message(300, 1, commit=201))
+        self.assertIsNone(self.log._recent.find(100, 1))
+        self.assertTrue(self.log._recent.find(201, 1))
+        self.assertEqual(self.epochs()[:3], [1, 1, 1])
+
     def test_while_entries_are_applied(self) -> None:
         """Whoever applies entries does not look for those that went with the old state."""
         self.sizes = LogSizes(recent_entries=8)

@@ -264,6 +264,25 @@ class Little(LedgerTestCase):
             self.assertRaises(NoSuchPath, other.stat, "/3")
             self.assertEqual(self.namespace.stat("/3").path, "/3")
 
+    def test_more_come(self) -> None:
+        """A transaction waits for entries that are on their way, but not for long, nor after the
+        last of them."""
+        self.patch(state_work, "touches_few", touches_few)
+        self.majority = False
+        for sequence in (1, 2, 3):
+            self.begin(self.command(sequence))
+        with contextlib.closing(self.disk.database("/node/names.db")) as database:
+
+            def written_after(index: int, seconds: float = 0) -> int:
+                self.log.commit_to(index)
+                self.clock.advance(seconds)
+                return View(database).registers().applied_index
+
+            self.assertEqual(written_after(4), 3)
+            self.assertEqual(written_after(4, state_work.SHARED_SECONDS), 4)
+            self.assertEqual(written_after(5), 4)
+            self.assertEqual(written_after(6), 6)
+
     def test_not_written(self) -> None:
         """Where the disk does not take it this head ends, whoever came upon that."""
         self.patch(state_work, "HOLD_SECONDS", 0.1)
