@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import itertools
 import struct
+from typing import cast
 
 from hypothesis import given, settings
 from hypothesis import strategies as st
@@ -122,3 +123,15 @@ class Garbage(SynchronousTestCase):
         assert isinstance(first, Frame)
         self.assertEqual(first.cancel.call_id, 3)
         self.assertRaises(FrameTooLarge, next, feed)
+
+
+class Buffers(SynchronousTestCase):
+    def test_used_again(self) -> None:
+        """A frame keeps nothing of the buffer that it was read from."""
+        sent = Frame()
+        sent.call.publish.data = b"x" * 20_000
+        buffer = bytearray(encode(sent))
+        view = cast(bytes, memoryview(buffer).toreadonly())
+        frames = list(FrameDecoder(Plane.CONTROL).feed(view))
+        buffer[:] = bytes(len(buffer))
+        self.assertEqual(frames, [sent])
