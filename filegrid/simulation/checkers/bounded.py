@@ -6,6 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from filegrid.chunk.service import ChunkServer
+from filegrid.net.dial import IDLE_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:
@@ -53,6 +54,8 @@ class Bounded(Checker):
                     partial(_has_let_go, machine.node, machine.disk),
                 )
         most = 2 * self._timers * len(self.campaign.grid.machines) // self._machines
+        if self._count_timers() > most:  # chunk servers keep connections to each other for a while
+            await self.campaign.sleep(IDLE_SECONDS + SETTLED_SECONDS)
         timers = self._count_timers()
         if timers > most:
             raise self.broken(f"{timers} timers are left of a grid that had {self._timers} once")
