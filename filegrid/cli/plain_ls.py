@@ -10,7 +10,7 @@ from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
 
 
 def plain_ls(arguments: list[str]) -> bool:
-    """List a folder, where the command line asks for nothing else.
+    """List a folder or a file, where the command line asks for nothing else.
 
     :returns: whether it did; all else is for :func:`filegrid.cli.listings.ls`.
     """
@@ -30,10 +30,13 @@ def plain_ls(arguments: list[str]) -> bool:
         return False
     from filegrid.cli.glance import Glance
 
-    try:
-        with Glance(Invocation(grid=grid)) as glance:
+    with Glance(Invocation(grid=grid)) as glance:
+        try:
             for name in glance.names(path):
                 print(shown(name))
-    except NotAFolder:
-        return False
+        except NotAFolder:
+            found = glance.stat(path)
+            if found.is_folder:  # it has become one meanwhile
+                return False
+            print(shown(found.path))
     return True
