@@ -98,6 +98,7 @@ class Link(TwistedProtocol):
         self.peer_hello: wire.Hello | None = None
         self.up: Deferred[wire.Hello] = Deferred()
         self.gate = Gate()
+        self.keeps_received = plane is Plane.DATA  # bodies are views of it; headers are not
         self._service = service
         self._protocol = Connection(plane, hello, peer)
         self._outbox = Outbox(clock, self._protocol.bytes_to_send, self._write)

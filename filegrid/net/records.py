@@ -138,9 +138,10 @@ class Records:
         fed, self._fed = self._fed, None
         _ffi.release(fed)
 
-    def decrypt(self) -> Iterator[Bytes]:
+    def decrypt(self, *, is_kept: bool = True) -> Iterator[Bytes]:
         """Plaintext of all that was fed, in pieces of up to a slab.
 
+        :param is_kept: whether a piece may be held once the next is asked for.
         :raises OpenSSL.SSL.Error: after the last good byte, where the peer breaks TLS.
         """
         ssl = int(_ffi.cast("uintptr_t", self._ssl))
@@ -158,7 +159,7 @@ class Records:
             full = count > 0
             if not full:  # ask why at once: OpenSSL's error queue is the whole thread's
                 error = self._reason(count)
-            if filled >= VIEW_BYTES:
+            if filled >= (VIEW_BYTES if is_kept else COPIED_BYTES):
                 yield memoryview(slab)[:filled].toreadonly()
             elif filled:
                 yield bytes(memoryview(slab)[:filled])

@@ -82,7 +82,8 @@ class _Outflow:
 class TlsTransport(Protocol):
     """One end of a connection. Subclasses see the handshake through.
 
-    What the application gets in ``dataReceived`` is bytes or a read-only memoryview, its to keep.
+    What the application gets in ``dataReceived`` is bytes or a read-only memoryview, its to keep;
+    one whose ``keeps_received`` is false is spared the copy that makes short pieces cheap to keep.
     What it writes must not change until its producer is resumed, or the connection ends. Where it
     is an IHalfCloseableProtocol it may write after the peer's last word, and has to end by itself.
 
@@ -99,6 +100,7 @@ class TlsTransport(Protocol):
         self._clock = clock
         self._below: Any = None  # ITransport and IConsumer
         self._application: IProtocol | None = None
+        self._is_kept = True
         self._log_prefix = type(self).__name__
         self._waiting: deque[memoryview] = deque()
         self._waiting_bytes = 0
@@ -123,6 +125,7 @@ class TlsTransport(Protocol):
     def serve(self, application: IProtocol) -> None:
         """The handshake is done: from now on this is the transport of `application`."""
         self._application = application
+        self._is_kept = getattr(application, "keeps_received", True)
         self._log_prefix = getattr(application, "logPrefix", self.logPrefix)()
         application.makeConnection(self)
 
@@ -311,7 +314,7 @@ class TlsTransport(Protocol):
     def _decrypt(self) -> None:
         had_ended = self._records.ended
         try:
-            for plaintext in self._records.decrypt():
+            for plaintext in self._records.decrypt(is_kept=self._is_kept):
                 if self._application is not None and not self._closing:
                     # Any buffer will do for our links, which keep views of it.
                     self._application.dataReceived(plaintext)  # type: ignore[arg-type]

@@ -41,6 +41,8 @@ KERNEL_BYTES = 2 * 1024 * 1024
 class Application(Protocol):
     """Keeps every piece as it came; as a producer it sends as fast as it may."""
 
+    keeps_received = True
+
     def __init__(self, identity: Identity) -> None:
         self.pieces: list[Any] = []
         self.lost: Failure | None = None
@@ -177,6 +179,16 @@ class BytesTests(Case):
         self.turner.settle()
         self.assertTrue(any(isinstance(piece, memoryview) for piece in server.pieces))
         self.assertTrue(server.received == data)
+
+    def test_lent_pieces(self) -> None:
+        """Who keeps nothing gets views of short pieces as well; others get copies of them."""
+        data = random.Random(1).randbytes(2 * records.COPIED_BYTES)
+        for keeps, kind in ((True, bytes), (False, memoryview)):
+            self.patch(Application, "keeps_received", keeps)
+            client, server = self.meet()
+            client.tls.write(data)
+            self.turner.settle()
+            self.assertEqual((server.received, type(server.pieces[0])), (data, kind))
 
     def test_tickets(self) -> None:
         """Session tickets that a server sends after the handshake are no trouble."""
