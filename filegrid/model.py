@@ -130,17 +130,27 @@ def digest_over(digests: Iterable[bytes]) -> Digest:
 _OF_NOTHING = Digest(blake3(b"").digest())  # as of each empty file
 
 
-def digest_of(data: bytes | memoryview, *, among_many: bool = False) -> Digest:
-    """Of a chunk that is no longer than a block.
+def digest_of(data: bytes | memoryview) -> Digest:
+    """Of a chunk that is no longer than a block."""
+    return digests_of(data)[0]
+
+
+def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[Digest, Digest]:
+    """Of a chunk that is no longer than a block, and of the file that has these bytes alone.
 
     :param among_many: whether others are hashed right before or after it. Together they are not
         little: see :func:`hash_into`.
     """
+    hasher = blake3()  # one for all three: to make it takes longer than to hash a digest
     if among_many:
-        return Digest(blake3(blake3(data).digest()).digest())
-    hasher = blake3()
-    hash_into(hasher, data)
-    return Digest(blake3(hasher.digest()).digest())
+        hasher.update(data)
+    else:
+        hash_into(hasher, data)
+    block = hasher.digest()
+    hasher.reset()
+    chunk = hasher.update(block).digest()
+    hasher.reset()
+    return Digest(chunk), Digest(hasher.update(chunk).digest()) if data else _OF_NOTHING
 
 
 def hash_into(hasher: blake3, data: bytes | memoryview) -> None:

@@ -12,7 +12,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import IntegrityError
 from filegrid.hashing import BlockVerifier, ChunkHasher, file_digest
-from filegrid.model import BLOCK_BYTES, MAX_NARROW_BYTES, Chunk, ChunkId, Digest, digest_of
+from filegrid.model import (
+    BLOCK_BYTES,
+    MAX_NARROW_BYTES,
+    Chunk,
+    ChunkId,
+    Digest,
+    digest_of,
+    digests_of,
+)
 
 LENGTHS = (0, 1, BLOCK_BYTES - 1, BLOCK_BYTES, BLOCK_BYTES + 1, 3 * BLOCK_BYTES, 200_001)
 
@@ -59,7 +67,9 @@ class ShortTests(SynchronousTestCase):
         for length in (0, 1, 1023, 1024, 1025, MAX_NARROW_BYTES, MAX_NARROW_BYTES + 1):
             data = content(length)
             self.assertEqual(digest_of(data), blake3(blake3(data).digest()).digest())
-            self.assertEqual(digest_of(data, among_many=True), digest_of(data))
+            _, whole = file_digest(io.BytesIO(data), BLOCK_BYTES)
+            for among_many in (False, True):
+                self.assertEqual(digests_of(data, among_many=among_many), (digest_of(data), whole))
 
 
 class FileDigestTests(SynchronousTestCase):

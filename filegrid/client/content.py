@@ -11,7 +11,7 @@ from filegrid.client.manifest import Manifest
 from filegrid.client.reader import AHEAD_BYTES, SEGMENT_BYTES, Reader
 from filegrid.client.span import Span
 from filegrid.client.stat import Stat
-from filegrid.model import digest_of, digest_over
+from filegrid.model import digests_of
 from filegrid.protocol.wire import head_pb2 as wire
 
 
@@ -106,5 +106,5 @@ def _whole(stat: Stat, page: wire.ManifestPage | None) -> bytes | None:
     data = chunks[0].data if chunks else b""
     if len(data) != stat.size:
         return None
-    digest = digest_over([digest_of(data)] if data else [])
+    _, digest = digests_of(data)
     return data if digest.hex() == stat.digest else None

@@ -22,7 +22,7 @@ from filegrid.head.state.sessions import SESSION_LEASE_MS
 from filegrid.head.state.sight import Sight
 from filegrid.head.state.trash import Thrown
 from filegrid.levels import Level
-from filegrid.model import CLIENTS, HEADS, OPERATORS, digest_of
+from filegrid.model import CLIENTS, HEADS, OPERATORS, digests_of
 from filegrid.net.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2, frame_pb2, head_pb2, values_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -47,7 +47,7 @@ _WITH_ATTRIBUTES = (values_pb2.Publish, values_pb2.MakeFolder)
 class Verbs:
     """The requests of clients.
 
-    :param propose: commits a command, applies it, and gives its outcome.
+    :param propose: commits commands, applies them, and gives the outcome of each.
     :param status: the state of the grid as a whole.
     :param level: of the log.
     """
@@ -60,10 +60,7 @@ class Verbs:
         namespace: Namespace,
         fleet: Fleet,
         collector: Collector,
-        propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
-        propose_many: Callable[
-            [Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]
-        ],
+        propose: Callable[[Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]],
         status: Callable[[], head_pb2.Status],
         manifests: Manifests,
         settling: Settling,
@@ -76,7 +73,6 @@ class Verbs:
         self._redundancy = fleet.redundancy
         self._collector = collector
         self._propose = propose
-        self._propose_many = propose_many
         self._status = status
         self._manifests = manifests
         self._settling = settling
@@ -153,7 +149,7 @@ class Verbs:
             except GridError as error:
                 refused[index] = error
         answer = head_pb2.Changed()
-        made = iter(await self._propose_many(entries))
+        made = iter(await self._propose(entries))
         for index in range(len(request.changes)):
             outcome = refused.get(index) or next(made)
             told = answer.outcomes.add()
@@ -169,7 +165,9 @@ class Verbs:
 
     async def _command(self, caller: Caller, change: Message) -> journal.Outcome:
         once = caller.call.once if caller.call.HasField("once") else None
-        outcome = await self._propose(self._to_entry(self._blank(caller), change, once).command)
+        (outcome,) = await self._propose([self._to_entry(self._blank(caller), change, once)])
+        if isinstance(outcome, GridError):
+            raise outcome.with_traceback(None)  # as in Ledger.propose
         if outcome.WhichOneof("result") == "fault":
             raise from_fault(outcome.fault)
         return outcome
@@ -193,7 +191,7 @@ class Verbs:
         *,
         among_many: bool = False,
     ) -> journal.Entry:
-        """:param among_many: as of :func:`digest_of`."""
+        """:param among_many: as of :func:`digests_of`."""
         entry = journal.Entry()
         command = entry.command
         command.CopyFrom(blank)
@@ -218,11 +216,14 @@ class Verbs:
         :raises Busy: where the heads do not take them now.
         """
         data = publish.data
-        publish.data_digest = digest_of(data, among_many=among_many) if data else b""
         if not data:
+            publish.data_digest = b""
             return
         if len(data) != publish.size:
             raise InvalidRequest("the contents are not as long as the file", publish.path)
+        publish.data_digest, digest = digests_of(data, among_many=among_many)
+        if digest != publish.digest:
+            raise InvalidRequest("the digest is not that of the contents", publish.path)
         try:
             publish.most_replicas = self._settling.admit(len(data))
         except Busy:

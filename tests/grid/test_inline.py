@@ -13,7 +13,14 @@ from filegrid.client.content import Content
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.stat import Stat
 from filegrid.client.tree import Report, download_folder, upload_folder
-from filegrid.errors import AlreadyExists, GridError, MalformedFrame, NoSpace, Unavailable
+from filegrid.errors import (
+    AlreadyExists,
+    GridError,
+    InvalidRequest,
+    MalformedFrame,
+    NoSpace,
+    Unavailable,
+)
 from filegrid.head import disk_space
 from filegrid.head.healing import settling
 from filegrid.head.service import Head
@@ -391,8 +398,9 @@ class Around(InlineCase):
         self.run_(session._ask(mine, values_pb2.Node, patience, once))
         self.run_(self.client.copy("/a", "/cold"))
         cold = self.run_(self.client.stat("/cold"))
-        mine.content_id, mine.data = cold.content_id, b"evil"
-        self.run_(session._ask(mine, values_pb2.Node, patience, once))
+        other = self.publication(opened, b"evil")
+        other.content_id = cold.content_id
+        self.run_(session._ask(other, values_pb2.Node, patience, once))
         self.grid.advance(SETTLED_SECONDS)
         self.assertEqual(self.read("/cold"), b"good")
 
@@ -408,6 +416,17 @@ class Around(InlineCase):
         again.content_id = publish.content_id
         self.run_(session._ask(again, values_pb2.Node, patience, opened.once()))
         self.assertEqual(self.read("/b"), b"new")
+
+    def test_other_bytes(self) -> None:
+        """Contents that are not as they were announced get into no log."""
+        session, leader = self.client.access.session, self.grid.leading()
+        assert leader is not None
+        opened, logged = self.run_(session.opened()), leader._log.last_index
+        for data in (b"ONE", b"one more"):
+            publish = self.publication(opened, b"one")
+            publish.data = data
+            self.assertRaises(InvalidRequest, self.run_, session.change(publish, values_pb2.Node))
+        self.assertEqual(leader._log.last_index, logged)
 
     def publication(self, session: OpenedSession, data: bytes) -> values_pb2.Publish:
         return values_pb2.Publish(

@@ -50,7 +50,7 @@ class Moments(SynchronousTestCase):
             self.take_apart()
             found.append(seen.manifest(listing.nodes[0].content_id, 0, 1)[0])
 
-        names = ("fleet", "collector", "propose", "propose_many", "status", "settling", "level")
+        names = ("fleet", "collector", "propose", "status", "settling", "level")
         others: Any = {name: Mock() for name in names}
         manifests: Any = SimpleNamespace(add_pages=add_pages)
         verbs = Verbs(

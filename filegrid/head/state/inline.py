@@ -21,7 +21,7 @@ from filegrid.errors import InvalidRequest, NotInline
 from filegrid.head.state.parts import first_part
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import RegisterFile
-from filegrid.model import MAX_INLINE_BYTES, Chunk, digest_over
+from filegrid.model import MAX_INLINE_BYTES, Chunk
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.journal_pb2 import Entry
 
@@ -231,7 +231,5 @@ def check_short(publish: wire.Publish, replication: int) -> None:
     others = publish.chunks or publish.first_index or publish.inherited_chunks or publish.kept_bytes
     if others or not 0 < publish.size <= MAX_INLINE_BYTES:
         raise InvalidRequest("only a short file comes with its contents", publish.path)
-    if digest_over([publish.data_digest]) != publish.digest:
-        raise InvalidRequest("the digest is not that of the contents", publish.path)
     if replication > publish.most_replicas:
         raise NotInline("it has to go to chunk servers at once", publish.path)

@@ -178,10 +178,9 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual(told, ("", ""))
 
     def test_refused(self) -> None:
-        """Other bytes than were announced, too many of them, or chunks beside them."""
+        """Chunks beside them, or more replicas than there are heads."""
         one = chunk(self.driver.session, 7, 3).to_wire()
         wrong: list[tuple[type[GridError], dict[str, Any]]] = [
-            (InvalidRequest, {"digest": digest_over([])}),
             (InvalidRequest, {"chunks": [one]}),
             (InvalidRequest, {"first_index": 1}),
             (NotInline, {"replication": 4}),
