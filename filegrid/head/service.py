@@ -18,6 +18,7 @@ from filegrid.errors import GridError, InvalidRequest
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.fitting import cut
 from filegrid.head.leadership import Leadership
+from filegrid.head.log.ahead import Ahead
 from filegrid.head.log.catching_up import StateSender
 from filegrid.head.log.damage import Guard
 from filegrid.head.log.headlog import HeadLog
@@ -138,6 +139,7 @@ class Head:
         self._verdicts = HealthVerdicts(runtime, self._council, settings.node.health, self._probed)
         self._disk_space = DiskSpace(runtime, folder.path)
         self._log.is_roomy = lambda: self._disk_space.is_roomy
+        self._ahead = Ahead(self._log)
         self._revoked = Revoked(runtime, namespace)
         self._standby = Standby(
             runtime,
@@ -430,6 +432,7 @@ class Head:
     def _housekeep(self) -> None:
         self._backups.expire()
         self._disk_space.turn()
+        self._ahead.turn()
         self._revoked.look()
         self._look_for_heads()
         self._standby.claim()

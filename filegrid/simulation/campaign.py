@@ -21,14 +21,14 @@ from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.volume import Condition
 from filegrid.config import Balance
 from filegrid.errors import GridError
-from filegrid.head.log.journal import USUAL_SIZES, LogSizes
+from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
 from filegrid.model import Role
 from filegrid.protocol.wire import head_pb2
 from filegrid.simulation.actor import Actor, Written
 from filegrid.simulation.checkers import CHECKERS, DRILLS
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.grid import Machine, SimulatedGrid, Stuck
+from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid, Stuck
 from filegrid.simulation.guest import Guest
 from filegrid.simulation.misfortune import LATENCY_SECONDS, Misfortune
 from filegrid.simulation.neighbours import Trees
@@ -54,9 +54,17 @@ SMALL_BYTES = 300 * 1024 * 1024
 make a difference."""
 
 LOG_SIZES = (
-    USUAL_SIZES,
-    LogSizes(segment_bytes=20_000, recent_entries=100, checkpoint_entries=300, segments=1000),
-    LogSizes(segment_bytes=2000, recent_entries=8, checkpoint_entries=20, segments=1000),
+    SIMULATED_SIZES,
+    LogSizes(
+        segment_bytes=20_000,
+        recent_entries=100,
+        checkpoint_entries=300,
+        segments=1000,
+        ahead_bytes=4096,
+    ),
+    LogSizes(
+        segment_bytes=2000, recent_entries=8, checkpoint_entries=20, segments=1000, ahead_bytes=700
+    ),
 )
 SEGMENT_SIZES_BYTES = (SEGMENT_BYTES, 300_000, 60_000)
 """With the small ones logs are cut and segments compacted all the time, and heads that were away

@@ -23,7 +23,7 @@ from filegrid.config import Chunk as ChunkSettings
 from filegrid.config import Grid as GridSettings
 from filegrid.config import Node, Settings
 from filegrid.errors import GridError
-from filegrid.head.log.journal import USUAL_SIZES, LogSizes
+from filegrid.head.log.journal import LogSizes
 from filegrid.head.opening import open_head
 from filegrid.head.service import Head
 from filegrid.health.service import HealthNode, open_health_node
@@ -60,6 +60,9 @@ _LATE_TIMERS_SECONDS = 0.002
 SMALL_CHUNK_BYTES = 256 * 1024
 """Files of some chunks are small then, and a run is quick. Chunks of half this length share files,
 so that there are some of both kinds."""
+
+SIMULATED_SIZES = LogSizes(ahead_bytes=16 * 1024)
+"""Of the heads' logs: as usual, but for the zeros, which take memory here."""
 
 
 class Stuck(AssertionError):
@@ -281,7 +284,7 @@ class SimulatedGrid:
         chunk_servers: int = 5,
         racks: int = 3,
         disks: int = 1,
-        log_sizes: LogSizes = USUAL_SIZES,
+        log_sizes: LogSizes = SIMULATED_SIZES,
         segment_bytes: int = SEGMENT_BYTES,
         sections: Mapping[str, Any] = MappingProxyType({}),
         **settings: int,

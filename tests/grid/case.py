@@ -18,14 +18,13 @@ from filegrid.chunk.service import ChunkServer
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError
 from filegrid.head import verbs
-from filegrid.head.log.journal import USUAL_SIZES
 from filegrid.head.servers import deposit
 from filegrid.head.state import sessions, view
 from filegrid.model import Chunk, Role
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.head_pb2 import ManifestPage, Status
 from filegrid.protocol.wire.values_pb2 import Node
-from filegrid.simulation.grid import Machine, SimulatedGrid
+from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid
 from filegrid.simulation.stored import stored_chunks
 
 T = TypeVar("T")
@@ -82,7 +81,7 @@ class GridCase(SynchronousTestCase):
     chunk_servers = 5
     racks = 3
     disks = 1
-    log_sizes = USUAL_SIZES
+    log_sizes = SIMULATED_SIZES
 
     def run(self, result: TestResult | None = None) -> None:
         """What fails is told once the grid has ended: until then all Deferreds are taken for its

@@ -297,13 +297,17 @@ class HeadLog:
         self.moved()
         self._turn()
 
-    async def _in_journal(self, work: Callable[..., None], *arguments: object) -> None:
+    async def write_ahead(self) -> bool:
+        """As :meth:`Journal.write_ahead`."""
+        return await self._in_journal(self._journal.write_ahead)
+
+    async def _in_journal(self, work: Callable[..., T], *arguments: object) -> T:
         if self.failure is not None:
             raise self.failure
         begun_at = self._clock.seconds()
         self._journal_work.append(begun_at)
         try:
-            await self._patiently(work, *arguments)
+            return await self._patiently(work, *arguments)
         except Exception as error:
             self.fail(error)
             raise

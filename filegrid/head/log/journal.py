@@ -13,7 +13,7 @@ from functools import partial
 from itertools import islice
 
 from filegrid.disk import grid_errors, read_settled, replace_file
-from filegrid.errors import DiskFailed, IntegrityError
+from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.head.log.logged import Logged
 from filegrid.head.log.segment import (
     DamagedLog,
@@ -31,6 +31,10 @@ _SUFFIX = ".journal"
 _MAX_READ_BYTES = 16 * 1024 * 1024
 """After so many a read ends, so that what it gives fits in memory."""
 
+MAX_ZEROS_BYTES = 256 * 1024
+"""Written at once. A change may have to wait for them; and Linux keeps them in memory as one piece,
+which it goes through at every later sync."""
+
 MOST_TIMES = 4
 """So often the usual length a log may have for heads that are catching up: 1 GiB."""
 
@@ -47,6 +51,7 @@ class LogSizes:
         them twice: as they are sent, and read.
     :ivar checkpoint_entries: how many are applied again after a crash, about: some seconds of work.
     :ivar segments: with more than these it is not waited for so many: entries may be long.
+    :ivar ahead_bytes: of zeros behind the last group: a second of short files at their quickest.
     """
 
     segment_bytes: int = 64 * 1024 * 1024
@@ -54,6 +59,7 @@ class LogSizes:
     recent_bytes: int = 16 * 1024 * 1024
     checkpoint_entries: int = 50_000
     segments: int = 4
+    ahead_bytes: int = 32 * 1024 * 1024
 
 
 USUAL_SIZES = LogSizes()
@@ -100,8 +106,7 @@ class Journal:
                     raise DamagedLog(path, 0)
                 if segment.end < len(data):
                     with closing(disk.open(path, writable=True)) as file:
-                        file.truncate(segment.end)
-                        file.datasync()
+                        _cut(file, segment.end)
                 segments.append(segment)
         return cls(disk, folder, segments, sizes)
 
@@ -188,6 +193,29 @@ class Journal:
                 self._file.pwrite_synced([group], segment.end)
                 segment.add(written(group, segment.end))
 
+    def write_ahead(self) -> bool:
+        """Write some zeros where the next groups will go (:mod:`filegrid.head.log.ahead`).
+
+        :returns: whether it did: not where there are enough, or the disk has no room for them; nor
+            in a segment to which nothing was appended since it was opened or cut.
+        :raises DiskFailed: as :meth:`append` does.
+        """
+        if (file := self._file) is None:
+            return False
+        length = min(MAX_ZEROS_BYTES, self.sizes.ahead_bytes)
+        most = min(self._segments[-1].end + self.sizes.ahead_bytes, self.sizes.segment_bytes)
+        with self._or_refuse(opens=False):
+            size = file.size()
+            if not size < size + length <= most:
+                return False
+            try:
+                with grid_errors(self._folder):
+                    file.pwrite([bytes(length)], size)
+            except NoSpace:
+                return False
+            file.datasync()
+        return True
+
     def truncate_from(self, index: int) -> None:
         """Take back the entries from `index` on, which were never committed.
 
@@ -244,6 +272,8 @@ class Journal:
             self._close_file()
 
     def _begin_segment(self, first_index: int, group: bytearray, version: int) -> None:
+        if self._file is not None:  # in any segment but the last, zeros are damage (R3)
+            _cut(self._file, self._segments[-1].end)
         self._close_file()
         path = path_of(self._folder, first_index)
         self._file = self._disk.create(path)
@@ -300,6 +330,12 @@ class Journal:
             self._failed = True
             yield
         self._failed = False
+
+
+def _cut(file: File, end: int) -> None:
+    if file.size() > end:
+        file.truncate(end)
+        file.datasync()
 
 
 def path_of(folder: str, first_index: int) -> str:

@@ -18,6 +18,8 @@ After it come groups, each written and synced at once::
         24       8  epoch of the last entry
         32      16  checksum: BLAKE3 of bytes 0 to 31 and the payload, cut to 16 bytes
         48          payload: for each entry 4 bytes of length and a journal_pb2.Entry
+
+The last segment may end with zeros, which every release cuts as it does a torn group.
 """
 
 from __future__ import annotations
@@ -223,7 +225,7 @@ def is_whole(path: str, data: bytes) -> bool:
         segment = scan(path, data, 0, is_last=True)
     except GridError:
         return False
-    return segment is not None and segment.end == len(data)
+    return segment is not None and data.count(0, segment.end) == len(data) - segment.end
 
 
 def group_behind(data: bytes, offset: int, index: int = 0) -> Group | None:

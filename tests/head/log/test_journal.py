@@ -198,7 +198,7 @@ class Appending(JournalTestCase):
     @given(st.integers(0, 2**32), st.integers(1, 60), st.sampled_from([64, 300, 1 << 20]))
     def test_power_loss(self, seed: int, operations: int, segment_bytes: int) -> None:
         """Whenever the power fails, what was acknowledged is there, and at most one group more."""
-        sizes = LogSizes(segment_bytes=segment_bytes)
+        sizes = LogSizes(segment_bytes=segment_bytes, ahead_bytes=150)
         rng = random.Random(seed)
         disk = SimulatedDisk(rng)
         disk.make_folders(FOLDER)
@@ -210,6 +210,8 @@ class Appending(JournalTestCase):
                 attempted = acknowledged + rng.randint(1, 4)
                 log.append(entries(acknowledged + 1, attempted))
                 acknowledged = attempted
+                if rng.random() < 0.5:
+                    log.write_ahead()
                 if rng.random() < 0.2:
                     log.compact_below(rng.randint(1, acknowledged + 1))
         except DiskFailed:
@@ -218,6 +220,75 @@ class Appending(JournalTestCase):
         self.assertIn(log.last_index, (acknowledged, attempted))
         self.assertHolds(log, log.first_index, log.last_index)
         log.append(entries(log.last_index + 1, log.last_index + 1))
+
+
+class Zeros(JournalTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.sizes = LogSizes(ahead_bytes=1000)
+        self.log = self.filled(entries(1, 3))
+        self.end = self.size()
+
+    def size(self) -> int:
+        return len(read_file(self.disk, FIRST))
+
+    def test_written_over(self) -> None:
+        """Groups take their place, and the file does not grow; a start cuts what is left."""
+        self.assertEqual([self.log.write_ahead() for _ in range(2)], [True, False])
+        self.log.append(entries(4, 5))
+        self.assertEqual(self.size(), self.end + 1000)
+        self.disk.crash()
+        self.assertHolds(Journal.open(self.disk, FOLDER), 1, 5)
+        self.assertLess(self.size(), self.end + 1000)
+
+    def test_within_the_segment(self) -> None:
+        """None are written where no group will go."""
+        self.sizes = LogSizes(ahead_bytes=1000, segment_bytes=1000)
+        self.assertFalse(self.filled(entries(4, 4)).write_ahead())
+
+    def test_next_segment(self) -> None:
+        """One that ends early, as the level is raised, keeps none: they would be damage there."""
+        self.log.write_ahead()
+        raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
+        self.log.append([Logged.of(journal.Entry(epoch=1, index=4, command=raised))])
+        self.disk.crash()
+        self.assertHolds(Journal.open(self.disk, FOLDER), 1, 4)
+
+    def test_taken_back(self) -> None:
+        """What is cut before them stays away."""
+        self.log.write_ahead()
+        self.log.append(entries(4, 9))
+        self.log.truncate_from(3)
+        self.log.append(entries(3, 3, epoch=2))
+        self.log.write_ahead()
+        self.disk.crash()
+        self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
+
+    def test_no_room(self) -> None:
+        """The log goes on without them."""
+        self.disk.fail_next("pwrite", errno.ENOSPC)
+        self.assertFalse(self.log.write_ahead())
+        self.log.append(entries(4, 4))
+        self.assertHolds(self.log, 1, 4)
+
+    def test_failed_sync(self) -> None:
+        """That is as final as a group's (R16)."""
+        self.disk.fail_next("datasync", errno.ENOSPC)
+        self.assertRaises(NoSpace, self.log.write_ahead)
+        self.assertRaises(DiskFailed, self.log.append, entries(4, 4))
+
+    def test_unwritten_is_unreadable(self) -> None:
+        """Memory's copy is saved, though it ends with them."""
+        self.disk.fail_next("datasync", errno.EIO)
+        self.assertRaises(DiskFailed, self.log.write_ahead)
+        self.disk.kill()
+        self.disk.fail_next("pread", errno.EIO)
+        self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
+
+    def test_closed(self) -> None:
+        """The folder may be another process's by then."""
+        self.log.close()
+        self.assertEqual((self.log.write_ahead(), self.size()), (False, self.end))
 
 
 class Damage(JournalTestCase):
