@@ -9,6 +9,7 @@ from filegrid.client.stat import Trashed
 from filegrid.errors import AlreadyExists, NoSpace, NoSuchPath, NotPermitted
 from filegrid.head import disk_space
 from filegrid.head.healing import collector
+from filegrid.head.log.journal import LogSizes
 from filegrid.head.servers.placement import SPARE_FRACTION
 from filegrid.model import Role
 from filegrid.protocol.wire.values_pb2 import Attributes, Node, SetAttributes
@@ -149,6 +150,7 @@ class Yielding(FilledCase):
 
 class FullHeads(TrashCase):
     heads = 3
+    log_sizes = LogSizes(ahead_bytes=0)  # as once the zeros have run out: they are room, too
 
     def test_stays_governable(self) -> None:
         """Where a majority of the heads has hardly any room, nothing new gets a name, and removing
