@@ -8,6 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.formats import FORMATS, STATE, STATE_OF_FIRST_LEVEL
+from filegrid.levels import RELEASES
 
 DOCS = Path(__file__).parents[1] / "docs" / "formats.md"
 
@@ -25,3 +26,11 @@ class Registry(SynchronousTestCase):
                 if one is not STATE or number <= STATE_OF_FIRST_LEVEL
             )
             self.assertIn(f"| {one.what} | `{file}` | {versions} |", text)
+
+    def test_levels(self) -> None:
+        """It has each level of the log with its state, release and commit."""
+        for level, release in RELEASES.items():
+            state = STATE_OF_FIRST_LEVEL + level - 1
+            self.assertRegex(
+                DOCS.read_text(), rf"\n\| {level:d} \| {state} \|.*\| {release}, `\w+`"
+            )
