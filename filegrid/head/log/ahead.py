@@ -21,9 +21,10 @@ class Ahead:
 
     def turn(self) -> None:
         """Begin, where nothing came since the last turn."""
-        before, self._seen_index = self._seen_index, self._log.last_index
-        if self._done_index != before == self._seen_index and not len(self._tasks):
-            self._tasks.begin(self._write(before))
+        index = self._log.last_index
+        is_quiet, self._seen_index = index == self._seen_index, index
+        if is_quiet and index != self._done_index and not len(self._tasks):
+            self._tasks.begin(self._write(index))
 
     async def _write(self, index: int) -> None:
         while index == self._log.last_index and self._log.is_roomy():
