@@ -128,6 +128,7 @@ def digest_over(digests: Iterable[bytes]) -> Digest:
 
 
 _OF_NOTHING = Digest(blake3(b"").digest())  # as of each empty file
+_OF_EMPTY_BLOCK = digest_over([_OF_NOTHING])
 
 
 def digest_of(data: bytes | memoryview) -> Digest:
@@ -141,6 +142,8 @@ def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[D
     :param among_many: whether others are hashed right before or after it. Together they are not
         little: see :func:`hash_into`.
     """
+    if not data:
+        return _OF_EMPTY_BLOCK, _OF_NOTHING  # an empty file has no chunk
     hasher = blake3()  # one for all three: to make it takes longer than to hash a digest
     if among_many:
         hasher.update(data)
@@ -150,7 +153,7 @@ def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[D
     hasher.reset()
     chunk = hasher.update(block).digest()
     hasher.reset()
-    return Digest(chunk), Digest(hasher.update(chunk).digest()) if data else _OF_NOTHING
+    return Digest(chunk), Digest(hasher.update(chunk).digest())
 
 
 def hash_into(hasher: blake3, data: bytes | memoryview) -> None:

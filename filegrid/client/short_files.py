@@ -13,7 +13,7 @@ from filegrid.client.access import Access
 from filegrid.client.bundles import MAX_CHANGES
 from filegrid.client.opened_session import OpenedSession
 from filegrid.errors import Busy, GridError, NotInline
-from filegrid.model import digest_over, digests_of
+from filegrid.model import digests_of
 from filegrid.protocol.wire.values_pb2 import Attributes, Node, Publish
 
 MAX_BYTES = 256 * 1024
@@ -41,9 +41,7 @@ async def publish_along(
 
 def _fill(session: OpenedSession, request: Publish, data: bytes) -> None:
     request.data = data
-    request.digest = (
-        digests_of(data, among_many=session.uploads > 1)[1] if data else digest_over([])
-    )
+    _, request.digest = digests_of(data, among_many=session.uploads > 1)
 
 
 def _learn(access: Access, session: OpenedSession, request: Publish, said: object) -> None:
