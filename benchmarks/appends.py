@@ -13,7 +13,7 @@ import time
 from pathlib import Path
 
 import filegrid
-from benchmarks.measuring import latencies_ms, local_grid, report
+from benchmarks.measuring import latencies_ms, local_grid, report, used_bytes
 from filegrid.cli.local_grid import LocalGrid
 
 SETTLING_SECONDS = 3.0
@@ -48,13 +48,7 @@ def main() -> None:
 
 
 def _stored_bytes(local: LocalGrid) -> int:
-    folders = (local.folder / "nodes").glob("chunk-*")
-    return sum(
-        file.stat().st_blocks * 512
-        for folder in folders
-        for file in folder.rglob("*")
-        if file.is_file()
-    )
+    return sum(map(used_bytes, local.folder.glob("nodes/chunk-*")))
 
 
 if __name__ == "__main__":

@@ -168,6 +168,15 @@ def _peak_mib(pid: int) -> float:
     return 0.0
 
 
+def used_bytes(folder: Path) -> int:
+    """What the files below `folder` take of their disk; they may come and go meanwhile."""
+    used = 0
+    for path in folder.rglob("*"):
+        with suppress(FileNotFoundError):
+            used += path.stat().st_blocks * 512 if path.is_file() else 0
+    return used
+
+
 def drop_caches(folder: Path) -> None:
     """Let the kernel forget what the files below `folder` hold; they must be on the disk."""
     for path in folder.rglob("*"):

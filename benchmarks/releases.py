@@ -19,10 +19,10 @@ import tempfile
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.measuring import MIB, Watch, is_whole, report, spreads, told
+from benchmarks.measuring import MIB, Watch, is_whole, report, spreads, told, used_bytes
 
 MAX_FILE_BYTES = 5600
 IN_A_FOLDER = 100
@@ -42,22 +42,14 @@ def make_files(folder: Path, count: int) -> None:
     os.sync()
 
 
-def used_mib(folder: Path) -> float:
-    used = 0
-    for path in folder.rglob("*"):
-        with suppress(FileNotFoundError):  # logs are cut meanwhile
-            used += path.stat().st_blocks * 512
-    return used / MIB
-
-
 @contextmanager
 def disks_watched(folders: list[Path]) -> Iterator[list[float]]:
-    """What each of them takes, now and then."""
+    """How many MiB each of them takes, now and then."""
     seen, over = [0.0], threading.Event()
 
     def look() -> None:
         while not over.wait(LOOK_SECONDS):
-            seen.extend(map(used_mib, folders))
+            seen.extend(used_bytes(folder) / MIB for folder in folders)
 
     looking = threading.Thread(target=look)
     looking.start()
