@@ -201,8 +201,13 @@ class Operations:
 
     def create(self, path: str, mode: int, info: Any) -> int:
         is_exclusive = bool(info.flags & os.O_EXCL)
-        work = partial(self._tree.create, path, mode, is_exclusive=is_exclusive)
-        file = self._run(path, work)
+        truncate = bool(info.flags & os.O_TRUNC)
+        work = partial(self._tree.create, path, mode, is_exclusive=is_exclusive, truncate=truncate)
+        try:
+            file = self._run(path, work)
+        except FileExistsError as error:
+            # The kernel looks the name up again, checks the permissions and opens the file.
+            raise _refusal(errno.ESTALE, path) from error
         _note_change(file)
         return self._opened(file, info)
 

@@ -9,10 +9,10 @@ from twisted.internet.defer import DeferredLock
 from filegrid.client.access import Access
 from filegrid.client.conditions import knows
 from filegrid.client.content import Content
-from filegrid.client.ingest import look_up
+from filegrid.client.ingest import look_up, open_content
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.client.watch import Change
-from filegrid.errors import NoSpace, NoSuchPath, OutcomeUnknown, VersionConflict
+from filegrid.errors import AlreadyExists, NoSpace, NoSuchPath, OutcomeUnknown, VersionConflict
 from filegrid.levels import Level
 from filegrid.mount.ahead import Ahead
 from filegrid.mount.draft import Draft
@@ -40,7 +40,7 @@ class OpenFile:
     :param content: None of a file that is not in the grid yet.
     :param takes_parts: as of :class:`Publication`.
     :param mode: of a new file.
-    :param noted: told of each version that it got.
+    :param noted: called with each new version, and whether another client wrote that version.
     :param room: tells how much there is in its folder.
     :ivar path: in the grid.
     :ivar users: how often it is open.
@@ -57,7 +57,7 @@ class OpenFile:
         content: Content | None,
         access: Access,
         ahead: Ahead,
-        noted: Callable[[OpenFile, Stat], None],
+        noted: Callable[[OpenFile, Stat, bool], None],
         room: Callable[[], Awaitable[Room]],
         *,
         takes_parts: bool = True,
@@ -265,10 +265,13 @@ class OpenFile:
         self._publication = publication
         try:
             stat = await self._finish(publication, draft)
-        except BaseException:
+        except BaseException as error:
             if not draft.gone:  # all of it is here yet: the next try begins anew
                 self._publication = None
                 await publication.abort()
+            if isinstance(error, AlreadyExists) and not self._is_exclusive:
+                await self._adopt(draft)
+                return
             raise
         if self._content is not None:
             self._ahead.forget(self._content)
@@ -278,7 +281,24 @@ class OpenFile:
         self._said = Attributes()
         self._draft = self._publication = None
         draft.close()
-        self._noted(self, stat)
+        self._noted(self, stat, False)
+
+    async def _adopt(self, draft: Draft) -> None:
+        """Switch to the file that another client created while this new one was open.
+
+        :raises VersionConflict: if data was written here, since only one file can have the path.
+        """
+        conflict = VersionConflict("another client created it while it was open here", self.path)
+        if draft.size:
+            raise conflict
+        content, takes_parts = await open_content(self._access, self.path)
+        if content.stat.kind != "file":
+            raise conflict
+        self._content, self._takes_parts = content, takes_parts
+        self.changed_by.clear()
+        self._said = Attributes()
+        await self._drop()
+        self._noted(self, content.stat, True)
 
     async def _settle_doubt(self, draft: Draft) -> None:
         """No answer came when it was published last: what follows is based on what is there."""
@@ -293,7 +313,7 @@ class OpenFile:
             self._ahead.forget(self._content)
         self._content = Content(self._access, found)
         draft.follow(found.size)
-        self._noted(self, found)
+        self._noted(self, found, False)
 
     async def _finish(self, publication: Publication, draft: Draft) -> Stat:
         knows_more = self._is_ours and await knows(self._access.session, Level.RIGHTS)
@@ -303,7 +323,7 @@ class OpenFile:
             try:
                 return await publication.finish(
                     self.path,
-                    replace=not (self.is_new and self._is_exclusive),
+                    replace=not self.is_new or (draft.is_anew and not self._is_exclusive),
                     base_version=based_on,
                     passing=knows_more and based_on > 0,
                 )

@@ -12,7 +12,14 @@ from filegrid.client.ingest import Ingest, open_content
 from filegrid.client.paths import findable
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.client.watch import Change
-from filegrid.errors import FolderNotEmpty, IsAFolder, NoSuchPath, NotAFolder, VersionConflict
+from filegrid.errors import (
+    AlreadyExists,
+    FolderNotEmpty,
+    IsAFolder,
+    NoSuchPath,
+    NotAFolder,
+    VersionConflict,
+)
 from filegrid.mount.ahead import Ahead
 from filegrid.mount.known import MAX_KNOWN, Known
 from filegrid.mount.leaving import HIDDEN, Leaving
@@ -104,7 +111,11 @@ class Tree:
         await self._leaving.settled(place)
         file = self._files.get(place)
         if file is None:
-            content, takes_parts = await open_content(self._client.access, place)
+            try:
+                content, takes_parts = await open_content(self._client.access, place)
+            except NoSuchPath:
+                self._known.drop(place)  # the kernel looks the name up again
+                raise
             opened = OpenFile(
                 place,
                 content,
@@ -123,20 +134,24 @@ class Tree:
         is_kept = self._cached.get(place) == file.stat.content_id
         self._keeps(place, file.stat)
         if truncate:
-            try:
-                await file.truncate(0)
-            except BaseException:
-                await self.release(file)
-                raise
+            await self._truncate_opened(file)
         return file, is_kept
 
-    async def create(self, path: str, mode: int, *, is_exclusive: bool = False) -> OpenFile:
-        """A new file, which appears in the grid when it is published; :meth:`release` it.
+    async def create(
+        self, path: str, mode: int, *, is_exclusive: bool = False, truncate: bool = False
+    ) -> OpenFile:
+        """Open a new file, which appears in the grid when it is published; :meth:`release` it.
 
-        :param is_exclusive: whether it may not replace one that somebody else makes meanwhile.
+        :param is_exclusive: publishing fails if another client has created the path (O_EXCL).
+        :param truncate: publishing replaces a file that another client has created (O_TRUNC).
+        :raises AlreadyExists: if neither option is set and the grid has the path: open it instead.
         """
         place = self._place(path)
         await self._leaving.settled(place)
+        if not (is_exclusive or truncate or place in self._files):
+            self._known.drop(place)  # a cached "not found" lags behind other clients
+            if await self._known.find(place) is not None:
+                raise AlreadyExists("another client has created it", place)
         if (file := self._files.get(place)) is None:
             file = self._files[place] = OpenFile(
                 place,
@@ -149,6 +164,8 @@ class Tree:
                 is_exclusive=is_exclusive,
             )
         file.users += 1
+        if truncate:
+            await self._truncate_opened(file)
         return file
 
     async def release(self, file: OpenFile) -> None:
@@ -290,6 +307,13 @@ class Tree:
         """Where this is in the grid."""
         return (self._top + path).rstrip("/") or "/"
 
+    async def _truncate_opened(self, file: OpenFile) -> None:
+        try:
+            await file.truncate(0)
+        except BaseException:
+            await self.release(file)
+            raise
+
     async def _change(self, request: MakeFolder | SetAttributes) -> Node:
         return await self._client.access.session.change(request, Node)
 
@@ -333,8 +357,13 @@ class Tree:
     def _now_ns(self) -> int:
         return round(self._client.access.runtime.wall_seconds() * NANOSECONDS)
 
-    def _noted(self, file: OpenFile, stat: Stat) -> None:
-        """A file has a new version, and the kernel has seen each byte of it."""
+    def _noted(self, file: OpenFile, stat: Stat, is_foreign: bool) -> None:
+        """Record the new version of an open file.
+
+        :param is_foreign: another client wrote the version, so the kernel's attributes are stale.
+        """
+        if is_foreign:
+            self.changed(self._path(file.path))
         if self._known.at_hand(file.path):
             self._known.changed(file.path, stat)
         else:

@@ -22,6 +22,7 @@ from filegrid.errors import (
 from filegrid.model import BLOCK_BYTES
 from filegrid.mount.answers import attributes
 from filegrid.mount.draft import Draft
+from filegrid.mount.known import Known
 from filegrid.mount.leaving import HIDDEN
 from filegrid.mount.open_file import OpenFile
 from filegrid.protocol.wire.values_pb2 import Publish
@@ -107,14 +108,62 @@ class NewFiles(Changing):
         self.assertGreater(self.run_(self.other.stat("/stamp")).modified_ns or 0, 1)
 
     def test_made_by_two(self) -> None:
-        """Of two who must be the first only one is; of others the last who closes has the file."""
-        one, another = self.create("/a", b"1", is_exclusive=True), self.create("/b", b"1")
+        """Of two who must be the first only one is; with O_TRUNC the last to close wins."""
+        one = self.create("/a", b"1", is_exclusive=True)
+        another = self.create("/b", b"1", truncate=True)
         for path in ("/a", "/b"):
             self.run_(self.other.write_bytes(path, b"2"))
         with self.assertRaises(AlreadyExists):
             self.run_(one.publish())
         self.run_(another.publish())
         self.assertEqual((self.read("/a"), self.read("/b")), (b"2", b"1"))
+
+    def test_stale_not_found(self) -> None:
+        """Without O_TRUNC, create checks the grid instead of a cached "not found"."""
+        self.grid.advance(1)
+        self.patch(Known, "_take", lambda *_: None)  # the change feed lags
+        self.run_(self.tree.make_folder("/d", 0o755))
+        for path in ("/f", "/d/f"):
+            self.assertIsNone(self.size(path))
+            self.run_(self.other.write_bytes(path, b"theirs"))
+            self.assertIsNone(self.size(path))
+            with self.assertRaises(AlreadyExists):
+                self.create(path)
+            self.assertEqual(self.size(path), 6)
+
+    def test_stale_found(self) -> None:
+        """A failed open drops the cached entry, so that the kernel's retry can create the file."""
+        self.put("/f", b"1")
+        self.grid.advance(1)
+        self.assertEqual(self.size("/f"), 1)
+        self.patch(Known, "_take", lambda *_: None)
+        self.run_(self.other.remove("/f"))
+        with self.assertRaises(FileNotFoundError):
+            self.open("/f")
+        self.assertIsNone(self.size("/f"))
+
+    def test_created_elsewhere_while_empty(self) -> None:
+        """A new file without data becomes the file that another client has created meanwhile."""
+        file = self.create("/f")
+        self.run_(self.other.write_bytes("/f", b"theirs"))
+        self.grid.advance(1)
+        invalidated: list[str] = []
+        self.tree.changed = invalidated.append
+        self.run_(file.publish())
+        self.assertEqual((self.read("/f"), self.size("/f"), invalidated), (b"theirs", 6, ["/f"]))
+        self.run_(file.write(b"+ours", None))
+        self.close(file)
+        self.assertEqual(self.read("/f"), b"theirs+ours")
+
+    def test_created_elsewhere_while_written(self) -> None:
+        """A new file with data conflicts with the file that another client has created."""
+        for path, data in (("/short", b"ours"), ("/long", content(3 * CHUNK))):
+            file = self.create(path, data)
+            self.run_(self.other.write_bytes(path, b"theirs"))
+            for work in (file.publish(), self.tree.release(file)):
+                with self.assertRaises(VersionConflict):
+                    self.run_(work)
+            self.assertEqual(self.read(path), b"theirs")
 
     def test_times(self) -> None:
         """What has come with an old time is new all the same, for programs that make backups; and

@@ -87,7 +87,7 @@ class Looking(TreeCase):
         unasked = self.patch(self.client.access.lookups, "find", self.fail)
         for name in ("f", "g"):
             self.assertIsNone(self.size(f"/new/{name}"))
-            file = self.run_(self.tree.create(f"/new/{name}", 0o644))
+            file = self.run_(self.tree.create(f"/new/{name}", 0o644, truncate=True))
             self.run_(file.write(b"123", 0))
             self.run_(self.tree.release(file))
             self.run_(self.tree.say(f"/new/{name}", modified_ns=1))
