@@ -68,11 +68,14 @@ ALLOWED: dict[str, set[str]] = {
     "node": _WORDS | {"config", "monitor", "net", "runtime", "start", "twisted"},
     "head/state": _WORDS | {"backup", "election", "formats", "revocations", "tickets"},
     "head/log": _RIM | {"datafolder", "election", "head/state"},
-    "head/servers": _RIM | {"config", "election", "head/state"},
-    "head/healing": _RIM | {"config", "head/servers", "head/state"},
-    "head/recovery": _RIM | {"backup", "datafolder", "head/log", "head/servers", "head/state"},
+    "head/worker": {"net", "protocol/wire"},
+    "head/servers": _RIM | {"config", "election", "head/state", "head/worker"},
+    "head/healing": _RIM | {"config", "head/servers", "head/state", "head/worker"},
+    "head/recovery": _RIM
+    | {"backup", "datafolder", "head/log", "head/servers", "head/state", "head/worker"},
     "head": _NODE
-    | {"head/healing", "head/log", "head/recovery", "head/servers", "head/state", "keys"},
+    | {"head/healing", "head/log", "head/recovery", "head/servers", "head/state", "keys"}
+    | {"head/worker"},
     "chunk": _NODE | {"hashing", "page"},
     "health": _NODE,
     "client": _RIM
@@ -121,6 +124,8 @@ PURE = (
 def part_of(file: Path) -> str:
     """What the arrows know a file by: its folder, or the module itself where that is the root."""
     place = file.relative_to(ROOT)
+    if (module := place.with_suffix("").as_posix()) == "head/worker":  # below head's subfolders
+        return module
     return place.parent.as_posix() if len(place.parts) > 1 else place.stem.removeprefix("__init__")
 
 

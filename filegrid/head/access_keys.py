@@ -10,6 +10,7 @@ from twisted.logger import Logger
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.head.state.access_keys import hour_of
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.keys import holder_of, signing_key, token_of
 from filegrid.model import GATEWAYS, Role
 from filegrid.net.calls import Caller, answers
@@ -70,7 +71,7 @@ def acting(
     return caller._replace(acting_for=found.name)
 
 
-class KeyUse:
+class KeyUse(Worker):
     """One leader's: tells gateways what they need, and notes which keys are used.
 
     :param propose: commits a command.
@@ -110,7 +111,7 @@ class KeyUse:
         derived = signing_key(secret_key, request.date, request.region, request.service)
         return wire.SigningKey(name=found.name, signing_key=derived)
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Note what was used, where there is something to note."""
         if self._used and not len(self._tasks):
             self._tasks.begin(self._note())

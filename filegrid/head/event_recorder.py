@@ -17,6 +17,7 @@ from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.health_pb2 import Event
@@ -37,7 +38,7 @@ _REPAIR = (Event.KIND_REPAIR_BEGUN, Event.KIND_REPAIR_ENDED)
 _log = Logger()
 
 
-class EventRecorder:
+class EventRecorder(Worker):
     """One leader's notes.
 
     :param propose: commits a command.
@@ -79,7 +80,7 @@ class EventRecorder:
         at_ms = round(self._runtime.wall_seconds() * 1000)
         self._waiting.append(Event(kind=kind, node=node, text=text, at_ms=at_ms))
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """Look whether repair has begun or ended, and note what waits."""
         while self._redundancy.healed:
             chunk_id, names = self._redundancy.healed.popleft()

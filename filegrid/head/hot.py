@@ -14,6 +14,7 @@ from twisted.logger import Logger
 from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.model import Address, Chunk, digest_of
 from filegrid.net.dial import DataPool
@@ -38,7 +39,7 @@ FETCH_SECONDS = 5.0
 _log = Logger()
 
 
-class Hot:
+class Hot(Worker):
     """One leader's.
 
     :param longest: how long a file may be; 0 keeps none.

@@ -15,6 +15,7 @@ from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest
+from filegrid.head.context import HeadContext
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.fitting import cut
 from filegrid.head.leadership import Leadership
@@ -95,8 +96,6 @@ class Head:
         self._identity = identity
         self._folder = folder
         self._namespace = namespace
-        self._create = create
-        self._certificate_expires_ms = certificate_expires_ms
         self._leadership: Leadership | None = None
         self._listener: Listener | None = None
         self._links: dict[Link, None] = {}  # in order: every run is alike
@@ -158,6 +157,25 @@ class Head:
         self._roster = self._fleet.roster
         self._registry = self._fleet.registry
         self._redundancy = self._fleet.redundancy
+        self._context = HeadContext(
+            runtime=runtime,
+            settings=settings,
+            identity=identity,
+            create=create,
+            log=self._log,
+            council=self._council,
+            verdicts=self._verdicts,
+            namespace=namespace,
+            fleet=self._fleet,
+            install=self._sender.send,
+            rollback=self._rollback,
+            disk_space=self._disk_space,
+            backups=self._backups,
+            pool=self._pool,
+            guard=self._guard,
+            certificate_expires_ms=certificate_expires_ms,
+            clients=self._clients,
+        )
         self.methods = self._methods()
         self._loops = [
             Loop(
@@ -285,26 +303,7 @@ class Head:
     # Its part among the heads, as the council tells it.
 
     def lead(self, epoch: int) -> None:
-        self._leadership = Leadership(
-            self._runtime,
-            self._settings,
-            self._identity,
-            epoch=Epoch(epoch),
-            create=self._create,
-            log=self._log,
-            council=self._council,
-            verdicts=self._verdicts,
-            namespace=self._namespace,
-            fleet=self._fleet,
-            install=self._sender.send,
-            rollback=self._rollback,
-            disk_space=self._disk_space,
-            backups=self._backups,
-            pool=self._pool,
-            guard=self._guard,
-            certificate_expires_ms=self._certificate_expires_ms,
-            clients=self._clients,
-        )
+        self._leadership = Leadership(self._context, Epoch(epoch))
         self._leadership.begin()
 
     def _clients(self) -> frozenset[str]:
@@ -426,7 +425,7 @@ class Head:
 
     def _turn(self) -> None:
         if self._leadership is not None:
-            self._leadership.turn()
+            self._leadership.tick()
         self._redundancy.look()
 
     def _housekeep(self) -> None:

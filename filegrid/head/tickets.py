@@ -12,6 +12,7 @@ from twisted.logger import Logger
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.state.tickets import TO_END
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.levels import RELEASES, Level, known_by, release_of
 from filegrid.net.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -30,7 +31,7 @@ SOON_SECONDS = 0.5
 _log = Logger()
 
 
-class Tickets:
+class Tickets(Worker):
     """Of one term.
 
     :param propose: commits a command.
@@ -57,7 +58,9 @@ class Tickets:
         self._known: tuple[Keys, int] | None = None
         self._is_open: bool | None = None
 
-    def applied(self, entries: Sequence[journal.Entry]) -> None:
+    def applied(
+        self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
+    ) -> None:
         """What these say may be about tickets."""
         if any(entry.command.WhichOneof("change") in _OF_TICKETS for entry in entries):
             self._known = self._is_open = None

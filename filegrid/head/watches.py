@@ -7,7 +7,7 @@ kept for those who read slowly.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred, TimeoutError
@@ -16,9 +16,11 @@ from filegrid.errors import Busy
 from filegrid.head.asking import asker_of
 from filegrid.head.state.history import FILE_KINDS, carried, concerns, is_within
 from filegrid.head.state.namespace import Namespace
+from filegrid.head.worker import Worker
 from filegrid.model import CLIENTS, MAX_FOUND_PATH_BYTES, join_path, split_path
 from filegrid.net.calls import Caller, answers
 from filegrid.protocol.wire.history_pb2 import Change, GetHistory, History
+from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
 from filegrid.trace import part
 
@@ -51,7 +53,7 @@ class _Waiting:
     woken: Deferred[int]
 
 
-class Watches:
+class Watches(Worker):
     """Requests for the history, while this head leads.
 
     :param check: raises where changes are not noted yet.
@@ -131,7 +133,7 @@ class Watches:
             await self._runtime.sleep(min(seconds, GATHER_SECONDS))
         return max(after, before)
 
-    def applied(self) -> None:
+    def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
         """More may have been noted: wake those whom it concerns."""
         while self._count:
             found = self._namespace.changes_after(self._seen, MAX_LOOKED_AT, as_kept=True)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from io import BytesIO
 from typing import Any
 
@@ -56,20 +57,13 @@ class FirstHead(Head):
         if any(segment.version > 1 for segment in journal._segments):
             raise UnsupportedVersion("the log has a later version")
         super().__init__(*parts, journal=journal, **others)
+        self._context = replace(self._context, upgrade_type=_NoUpgrade)
 
     def _hello(self) -> frame_pb2.Hello:
         hello = super()._hello()
         for name in ("release", "log_level", "newest_version"):
             hello.ClearField(name)
         return hello
-
-    def lead(self, epoch: int) -> None:
-        super().lead(epoch)
-        leadership = self._leadership
-        assert leadership is not None
-        leadership._upgrade = _NoUpgrade(
-            self._log, self._council, self._namespace, propose=leadership._ledger.propose
-        )
 
 
 class _NoUpgrade(Upgrade):

@@ -166,10 +166,10 @@ class Uneven(SurplusCase):
         self.grid.advance(2)
         head = self.grid.head.node
         assert isinstance(head, Head) and head._leadership is not None
-        head._leadership._healing.balance.start()
-        head._leadership._healing.repair.work.clear()
-        head._leadership._healing.balance.turn()
-        self.assertGreater(len(head._leadership._healing.repair.running), 0)
+        head._leadership.workers.healing.balance.start()
+        head._leadership.workers.healing.repair.work.clear()
+        head._leadership.workers.healing.balance.housekeep()
+        self.assertGreater(len(head._leadership.workers.healing.repair.running), 0)
         self.grid.advance(30)
         self.until(120)
 

@@ -63,7 +63,7 @@ class Draining(DrainCase):
         self.fill(16)
         head = self.grid.machine("head-1").node
         assert isinstance(head, Head) and head._leadership is not None
-        drain = head._leadership._healing.drain
+        drain = head._leadership.workers.healing.drain
         runtime, of_server = drain._runtime, drain._locations.of_server
 
         def one(name: str, after: bytes) -> tuple[list[ChunkId], ChunkId | None]:

@@ -237,7 +237,7 @@ class OldOrders(HeadsCase):
         old = self.leader()
         self.grid.advance(0.9)
         old.pause()
-        with mock.patch.object(Collector, "turn"):  # so that nobody else collects
+        with mock.patch.object(Collector, "tick"):  # so that nobody else collects
             new = self.until_another_leads(old)
         new.pause()
         stored = self.all_stored()
@@ -293,7 +293,7 @@ class MidWork(HeadsCase):
         assert leadership is not None
         barrier = journal.Command(barrier=journal.Barrier(leader="many"))
         for _ in range(6):
-            changes = [self.begin(leadership._ledger.propose(barrier)) for _ in range(1000)]
+            changes = [self.begin(leadership.term.ledger.propose(barrier)) for _ in range(1000)]
             for change in changes:
                 self.grid.wait(change)
         self.put("/f", b"x")

@@ -430,7 +430,7 @@ class Returning(HealingCase):
         ordered: list[Copy] = []
         leader = self.grid.leader()
         assert leader is not None
-        repair = leader.node._leadership._healing.repair  # type: ignore[union-attr]
+        repair = leader.node._leadership.workers.healing.repair  # type: ignore[union-attr]
         to_wire = repair._to_wire
 
         def counted(copy: Copy) -> ChunkCopy:

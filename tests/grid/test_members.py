@@ -199,7 +199,7 @@ class Members(HeadsCase):
             if reaches == 0 and self.node(leader)._leadership is not None:
                 leadership = self.node(leader)._leadership
                 assert leadership is not None
-                if leadership._other_heads._is_ready(self.node(machine)._council.me):
+                if leadership.term.other_heads._is_ready(self.node(machine)._council.me):
                     self.cut_from_heads(leader)
             self.grid.advance(0.0001)
         if reaches:

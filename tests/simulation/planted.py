@@ -241,7 +241,7 @@ def _unasked_votes(patch: Patch) -> None:
 
 def _deaf_heads_lead(patch: Patch) -> None:
     """A leader goes on whether it hears the chunk servers or not."""
-    patch(Hearing, "turn", lambda _: None)
+    patch(Hearing, "housekeep", lambda _: None)
 
 
 def _deferred_for_good(patch: Patch) -> None:

@@ -18,6 +18,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reach import Reach
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.runtime import Runtime
 
@@ -51,7 +52,7 @@ class _Move:
     length: int
 
 
-class Balance:
+class Balance(Worker):
     """Moves replicas, for a leader.
 
     :param mib_per_second: as for repair; 0 is no limit.
@@ -113,7 +114,7 @@ class Balance:
         self._ordered = True
         self._rest_until = 0.0
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Begin some moves where the servers are uneven and nothing is more urgent."""
         now = self._runtime.clock.seconds()
         elapsed, self._allowed_at = now - self._allowed_at, now

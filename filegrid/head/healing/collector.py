@@ -25,6 +25,7 @@ from filegrid.head.servers.server import Server
 from filegrid.head.state.schema import MAX_INTEGER
 from filegrid.head.state.sessions import lineage_of
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.model import ChunkId, session_of
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -51,7 +52,7 @@ MAX_UNEXPLAINED = 1000
 _log = Logger()
 
 
-class Collector:
+class Collector(Worker):
     """Removes strays from the chunk servers.
 
     :param grace_seconds: how long a chunk must have been a stray, in this head's own running time.
@@ -85,7 +86,7 @@ class Collector:
     async def stop(self) -> None:
         await self._orders.stop()
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """Order the removal of what has been a stray for the grace and still is one.
 
         Not before every holder has reported to this leader (R17). There may be many that have to

@@ -24,6 +24,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Tell
 from filegrid.head.state.view import Standing, View
+from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -79,7 +80,7 @@ class Count:
     latest_at: float = 0.0
 
 
-class Drain:
+class Drain(Worker):
     """Looks after the servers that are to leave, for a leader.
 
     :param propose: commits a command.
@@ -145,7 +146,7 @@ class Drain:
 
     # Whether it is over.
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Log what has become true of servers that are leaving."""
         now = self._runtime.clock.seconds()
         leaving = [

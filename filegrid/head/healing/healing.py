@@ -67,26 +67,10 @@ class Healing:
         )
         self.drain = Drain(runtime, fleet, namespace, propose=propose, tell=tell)
         self.forecasts = Forecasts(runtime, settings, fleet, namespace)
+        self.workers = self.repair, self.pruning, self.collector, self.drain, self.balance
         self._fleet = fleet
         self._chunk_bytes = settings.grid.chunk_bytes
         self._propose = propose
-
-    def turn(self) -> None:
-        """Give the orders that are due; several times a second."""
-        self.repair.turn()
-        self.pruning.turn()
-        self.collector.turn()
-
-    def housekeep(self) -> None:
-        """Look at what takes longer."""
-        self.drain.turn()
-        self.balance.turn()
-
-    async def stop(self) -> None:
-        await self.repair.stop()
-        await self.pruning.stop()
-        await self.collector.stop()
-        await self.drain.stop()
 
     async def _write_off(self, chunk_ids: Sequence[ChunkId]) -> None:
         for start in range(0, len(chunk_ids), WRITTEN_OFF_AT_ONCE):

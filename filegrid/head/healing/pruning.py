@@ -18,6 +18,7 @@ from filegrid.head.healing.planning import Work
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
+from filegrid.head.worker import Worker
 from filegrid.model import Chunk, ChunkId
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -53,7 +54,7 @@ def superfluous(holders: Sequence[str], racks: Mapping[str, str], use: Mapping[s
     return max(holders, key=merit)
 
 
-class Pruning:
+class Pruning(Worker):
     """Removes surplus replicas, for a leader.
 
     :param work: what each server may read yet, as
@@ -79,7 +80,7 @@ class Pruning:
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """Begin with some of what is too much: each turn looks at the next ones."""
         surplus = self._redundancy.surplus
         now = self._runtime.clock.seconds()

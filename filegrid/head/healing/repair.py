@@ -17,6 +17,7 @@ from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reach import Reach
 from filegrid.head.servers.server import Server
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Ends, Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -38,7 +39,7 @@ _MIB = 1024 * 1024
 _log = Logger()
 
 
-class Repair:
+class Repair(Worker):
     """Gives the orders of the plan, turn after turn.
 
     :param ends: asked what orders failed with: they read the state.
@@ -94,7 +95,7 @@ class Repair:
             return "some servers have not reported yet"
         return ""
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """Order what can be ordered now; nothing before all servers have spoken (R18)."""
         redundancy = self._redundancy
         deficits, moves, together = redundancy.deficits, redundancy.moves, redundancy.together

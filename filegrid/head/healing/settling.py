@@ -23,6 +23,7 @@ from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.changes import MAX_SETTLED
 from filegrid.head.state.view import View
 from filegrid.head.state.waiting import Waiting
+from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.model import Address, ChunkId, digest_of
 from filegrid.net.dial import DataPool
@@ -68,7 +69,7 @@ SILENCE_SECONDS = 8.0
 _log = Logger()
 
 
-class Settling:
+class Settling(Worker):
     """One leader's.
 
     :param voters: how many heads have a vote.
@@ -177,7 +178,9 @@ class Settling:
 
     # What goes
 
-    def applied(self) -> None:
+    def applied(
+        self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
+    ) -> None:
         """The state has changed."""
         self._is_stale = True
 
@@ -186,7 +189,7 @@ class Settling:
         registers = self._namespace.registers()
         self._contents, self._backlog_bytes = registers.inline_contents, registers.inline_bytes
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """See how things are, and begin where it is time."""
         if self._is_stale:
             self._look()

@@ -25,6 +25,7 @@ from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.servers.server import Server
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.model import Chunk, ChunkId, ContentId, part_ends
 from filegrid.net.link import Link
@@ -55,7 +56,7 @@ ASSEMBLE_SECONDS = 120.0
 _log = Logger()
 
 
-class Wholes:
+class Wholes(Worker):
     """One leader's.
 
     :param deposit: makes a session for what is stored.

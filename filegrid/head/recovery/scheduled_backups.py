@@ -20,6 +20,7 @@ from filegrid.head.servers.deposit import Deposit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.view import View
+from filegrid.head.worker import Worker
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId, Digest, digest_over
 from filegrid.net.dial import DataPool
 from filegrid.net.storing import store_chunk
@@ -51,7 +52,7 @@ AGAIN_MS = 60_000
 _log = Logger()
 
 
-class ScheduledBackups:
+class ScheduledBackups(Worker):
     """One leader's.
 
     :param name: of this head, as which its sessions are opened.
@@ -101,7 +102,7 @@ class ScheduledBackups:
         self._again_ms = 0
         self._tasks = Tasks("keeping a backup in the grid")
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Begin a backup where one is due."""
         now_ms = self._log_time_ms()
         if not self._interval_ms or len(self._tasks) or now_ms < self._again_ms:

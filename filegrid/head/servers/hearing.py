@@ -20,6 +20,7 @@ from filegrid.errors import GridError, Unavailable
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.namespace import Namespace
+from filegrid.head.worker import Worker
 from filegrid.net.council import Council
 from filegrid.net.link import Link
 from filegrid.net.tasks import Tasks, gather
@@ -67,7 +68,7 @@ def joined(roster: Roster, link: Link) -> tuple[int, int]:
     return sum(not heads or head in heads for heads in live), len(live)
 
 
-class Hearing:
+class Hearing(Worker):
     """Of one term.
 
     :param hand_over: lets another head lead.
@@ -92,7 +93,7 @@ class Hearing:
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Some times a second, while this head serves."""
         now = self._runtime.clock.seconds()
         if not self._is_deaf():

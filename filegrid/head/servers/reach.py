@@ -20,6 +20,7 @@ from filegrid.errors import GridError
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.server import Server
+from filegrid.head.worker import Worker
 from filegrid.model import Address
 from filegrid.net.dial import DataPool
 from filegrid.net.tasks import Tasks
@@ -50,7 +51,7 @@ SLOW_SECONDS = 1.0
 _log = Logger()
 
 
-class Reach:
+class Reach(Worker):
     """Asks, and looks, for a leader.
 
     :param name: this head's, as a witness.
@@ -117,7 +118,7 @@ class Reach:
 
     # What the servers say of each other.
 
-    def turn(self) -> None:
+    def housekeep(self) -> None:
         """Ask those whose turn it is."""
         now = self._runtime.clock.seconds()
         live = [server for server in self._roster if self._is_live(server.name)]

@@ -32,7 +32,7 @@ class Thrift(Checker):
     def look(self, leading: Sequence[Head]) -> None:
         for head in leading:
             assert head._leadership is not None
-            running = head._leadership._healing.repair.running
+            running = head._leadership.workers.healing.repair.running
             if running.keys() != self._running:
                 for chunk_id in running.keys() - self._running:
                     self._judge(head, chunk_id)

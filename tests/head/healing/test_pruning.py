@@ -74,7 +74,7 @@ class Turns(SynchronousTestCase):
 
     def test_bounded(self) -> None:
         """However many they are, a turn looks at some: a leader has to renew its lease (R5)."""
-        self.pruning.turn()
+        self.pruning.tick()
         self.assertLessEqual(self.roster.asked, 2 * MAX_LOOKED_AT)
         self.assertEqual(self.link.asked, set())
 
@@ -82,5 +82,5 @@ class Turns(SynchronousTestCase):
         """Those behind others that have to wait do not wait for them."""
         self.work["c"].read_bytes = self.work["d"].read_bytes = 1.0
         for _ in range(5):
-            self.pruning.turn()
+            self.pruning.tick()
         self.assertEqual(self.link.asked, {self.last.chunk.id})

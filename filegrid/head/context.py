@@ -1,0 +1,52 @@
+"""The parts of a head that outlive a term of leadership."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+
+from filegrid.config import Settings
+from filegrid.head.disk_space import DiskSpace
+from filegrid.head.log.damage import Guard
+from filegrid.head.log.headlog import HeadLog
+from filegrid.head.log.rollback import RollbackDetector
+from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.recovery.backups import Backups
+from filegrid.head.servers.fleet import Fleet
+from filegrid.head.state.namespace import Namespace
+from filegrid.head.verdicts import HealthVerdicts
+from filegrid.model import Identity
+from filegrid.net.council import Council
+from filegrid.net.dial import DataPool
+from filegrid.net.link import Link
+from filegrid.runtime import Runtime
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HeadContext:
+    """The long-lived objects from which each term builds its workers and request handlers.
+
+    :ivar create: whether this head may create the grid if none exists (R1).
+    :ivar install: sends a copy of the state to a head that is too far behind for the log.
+    :ivar clients: returns the names of the clients that are connected to this head.
+    :ivar upgrade_type: the simulator substitutes the behaviour of an earlier release here.
+    """
+
+    runtime: Runtime
+    settings: Settings
+    identity: Identity
+    create: bool
+    log: HeadLog
+    council: Council
+    verdicts: HealthVerdicts
+    namespace: Namespace
+    fleet: Fleet
+    install: Callable[[Link, int], Awaitable[int]]
+    rollback: RollbackDetector
+    disk_space: DiskSpace
+    backups: Backups
+    pool: DataPool
+    guard: Guard
+    certificate_expires_ms: Callable[[], int]
+    clients: Callable[[], frozenset[str]]
+    upgrade_type: type[Upgrade] = Upgrade

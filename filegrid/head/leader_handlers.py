@@ -1,0 +1,124 @@
+"""The handlers of the requests that only the leader answers."""
+
+from __future__ import annotations
+
+from filegrid.head.access import Access
+from filegrid.head.complaints import Complaints
+from filegrid.head.context import HeadContext
+from filegrid.head.joining import Joining
+from filegrid.head.leader_workers import LeaderWorkers
+from filegrid.head.listings import Listings
+from filegrid.head.manifests import Manifests
+from filegrid.head.operations import Operations
+from filegrid.head.placing import Placing
+from filegrid.head.rights import Grants
+from filegrid.head.shares import Shares
+from filegrid.head.status import StatusReport
+from filegrid.head.term import Term
+from filegrid.head.verbs import Verbs
+from filegrid.net.calls import methods_of
+
+
+class LeaderHandlers:
+    """The request handlers of one term.
+
+    :ivar methods: the handler of each request, by the request's name.
+    """
+
+    def __init__(self, head: HeadContext, term: Term, workers: LeaderWorkers) -> None:
+        self._head = head
+        runtime, settings = head.runtime, head.settings
+        namespace, fleet = head.namespace, head.fleet
+        propose = term.ledger.propose
+        report = StatusReport(
+            runtime,
+            settings,
+            name=head.identity.name,
+            epoch=term.epoch,
+            namespace=namespace,
+            other_heads=term.other_heads,
+            verdicts=head.verdicts,
+            fleet=fleet,
+            reach=workers.reach,
+            healing=workers.healing,
+            recorder=workers.recorder,
+            scheduled_backups=workers.backups,
+            upgrade=term.upgrade,
+        )
+        manifests = Manifests(
+            namespace,
+            fleet,
+            wholes=workers.merger,
+            settling=workers.flusher,
+            hot=workers.inline_cache,
+            tickets=workers.tickets,
+            level=lambda: head.log.level,
+        )
+        verbs = Verbs(
+            runtime,
+            settings.grid,
+            namespace=namespace,
+            fleet=fleet,
+            collector=workers.healing.collector,
+            propose=term.ledger.propose_many,
+            status=report.make,
+            manifests=manifests,
+            settling=workers.flusher,
+            level=lambda: head.log.level,
+        )
+        placing = Placing(
+            runtime,
+            settings.grid,
+            namespace=namespace,
+            fleet=fleet,
+            reach=workers.reach,
+            collector=workers.healing.collector,
+            tickets=workers.tickets,
+        )
+        operations = Operations(
+            fleet=fleet,
+            healing=workers.healing,
+            backups=head.backups,
+            propose=propose,
+            address_of=self._address_of,
+            level=lambda: head.log.level,
+        )
+        self.joining = Joining(
+            runtime,
+            settings,
+            head.identity,
+            namespace=namespace,
+            propose=propose,
+            heads=self._head_addresses,
+        )
+        handlers = (
+            verbs,
+            manifests,
+            operations,
+            Access(namespace, runtime.revocations, propose=propose),
+            self.joining,
+            workers.key_use,
+            workers.watches,
+            placing,
+            Complaints(fleet, workers.reach),
+            Listings(namespace),
+            Grants(namespace, head.clients),
+            Shares(runtime, namespace, log_time_ms=term.log_time_ms),
+        )
+        self.methods = {
+            name: method for handler in handlers for name, method in methods_of(handler).items()
+        }
+
+    def _address_of(self, name: str) -> str:
+        head = self._head
+        if name == head.identity.name:
+            return str(head.settings.address)
+        return head.council.address_of(name)
+
+    def _head_addresses(self) -> list[str]:
+        """Return the addresses of all known heads, starting with this head's."""
+        head = self._head
+        linked = [str(address) for _, address in head.council.linked()]
+        configured = map(str, head.settings.other_heads)
+        known = [str(head.settings.address), *linked, *head.fleet.roster.heads, *configured]
+        return list(dict.fromkeys(known))

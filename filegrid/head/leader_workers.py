@@ -1,0 +1,127 @@
+"""The background workers that a leader runs."""
+
+from __future__ import annotations
+
+from filegrid.head.access_keys import KeyUse
+from filegrid.head.context import HeadContext
+from filegrid.head.event_recorder import EventRecorder
+from filegrid.head.expiry import Expiry
+from filegrid.head.healing.healing import Healing
+from filegrid.head.healing.settling import Settling
+from filegrid.head.healing.wholes import Wholes
+from filegrid.head.hot import Hot
+from filegrid.head.recovery.scheduled_backups import ScheduledBackups
+from filegrid.head.servers.deposit import Deposit
+from filegrid.head.servers.hearing import Hearing
+from filegrid.head.servers.reach import Reach
+from filegrid.head.term import Term
+from filegrid.head.tickets import Tickets
+from filegrid.head.watches import Watches
+from filegrid.head.worker import Periodic, Worker
+from filegrid.net.tasks import Tasks
+from filegrid.protocol.wire import journal_pb2 as journal
+from filegrid.protocol.wire.values_pb2 import SetGrant
+
+_NEEDS_CHANGE_HISTORY = journal.Command(set_grant=SetGrant())
+"""A command of the first log level that records the changes which watches report."""
+
+
+class LeaderWorkers:
+    """The workers of one term. To add a worker, construct it here and list it in `all`.
+
+    :ivar all: the workers, in the order in which each hook is called.
+    """
+
+    def __init__(self, head: HeadContext, term: Term) -> None:
+        runtime, settings = head.runtime, head.settings
+        namespace, fleet = head.namespace, head.fleet
+        name, ends, propose = head.identity.name, head.guard.ends, term.ledger.propose
+        self.reach = Reach(runtime, fleet.roster, head.pool, name=name)
+        self.hearing = Hearing(
+            runtime, head.council, fleet.roster, namespace, term.other_heads.hand_over
+        )
+        self.recorder = EventRecorder(runtime, namespace, fleet, propose=propose)
+        self.healing = Healing(
+            runtime,
+            settings,
+            fleet,
+            namespace,
+            self.reach,
+            ends=ends,
+            propose=propose,
+            tell=self.recorder.tell,
+        )
+        collector = self.healing.collector
+        expiry = Expiry(
+            settings.grid,
+            namespace,
+            ledger=term.ledger,
+            capacity=fleet.capacity,
+            collector=collector,
+        )
+        self.backups = ScheduledBackups(
+            runtime,
+            head.backups,
+            namespace,
+            fleet,
+            head.pool,
+            name=name,
+            chunk_bytes=settings.grid.chunk_bytes,
+            replication=settings.grid.replication,
+            min_replicas=settings.grid.min_replicas,
+            interval_seconds=settings.backup.interval_seconds,
+            log_time_ms=term.log_time_ms,
+            propose=propose,
+            take_back=collector.take_back,
+            tell=self.recorder.tell,
+        )
+        self.merger = Wholes(
+            runtime,
+            namespace,
+            fleet,
+            min_replicas=settings.grid.min_replicas,
+            deposit=lambda: Deposit(name, propose, term.log_time_ms),
+            ends=ends,
+        )
+        self.flusher = Settling(
+            runtime,
+            settings.grid,
+            namespace,
+            fleet,
+            head.pool,
+            voters=lambda: len(head.log.voters),
+            level=lambda: head.log.level,
+            has_room=term.has_space_for_inline,
+            deposit=lambda: Deposit(name, propose, term.log_time_ms),
+            ends=ends,
+        )
+        self.inline_cache = Hot(namespace, fleet, head.pool, lambda: self.flusher.inline_bytes)
+        self.tickets = Tickets(
+            namespace,
+            runtime.secret_bytes,
+            propose=propose,
+            log_time_ms=term.log_time_ms,
+            period_seconds=settings.grid.ticket_seconds,
+        )
+        self.watches = Watches(
+            runtime, namespace, check=lambda: term.upgrade.check(_NEEDS_CHANGE_HISTORY)
+        )
+        self.key_use = KeyUse(runtime, namespace, propose=propose)
+        self.all: list[Worker] = [
+            self.hearing,
+            self.reach,
+            self.recorder,
+            *self.healing.workers,
+            self.backups,
+            self.key_use,
+            self.merger,
+            self.inline_cache,
+            self.flusher,
+            self.tickets,
+            self.watches,
+            # Purging millions of trashed files takes minutes, and must not delay the jobs below.
+            Periodic(Tasks("expiring sessions and trash", ends), expiry.turn),
+            Periodic(
+                term.tasks, term.other_heads.keep_voters, term.upgrade.turn, self.tickets.turn
+            ),
+        ]

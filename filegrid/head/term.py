@@ -1,0 +1,70 @@
+"""The leader's side of log replication during one epoch."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from filegrid.head.context import HeadContext
+from filegrid.head.log.ledger import Ledger
+from filegrid.head.log.shipping import Shipping
+from filegrid.head.other_heads import OtherHeads
+from filegrid.model import Epoch
+from filegrid.net.tasks import Tasks
+
+
+class Term:
+    """Commits changes to the log and ships them to the other heads.
+
+    :param need_lead: raises NotLeader once this head no longer leads.
+    :ivar tasks: the start of the term, and its bookkeeping entries that are in flight.
+    """
+
+    def __init__(self, head: HeadContext, epoch: Epoch, need_lead: Callable[[], None]) -> None:
+        self.epoch = epoch
+        self.tasks = Tasks("leading", head.guard.ends)
+        self._head = head
+        self.ledger: Ledger = Ledger(
+            head.runtime,
+            head.log,
+            epoch=epoch,
+            node=head.identity.name,
+            lacks_room=lambda: self.other_heads.lack_room,
+            check=lambda command: self.upgrade.check(command),
+        )
+        self.upgrade = head.upgrade_type(
+            head.log, head.council, head.namespace, propose=self.ledger.propose
+        )
+        self.shipping = Shipping(
+            head.runtime,
+            head.log,
+            me=head.council.me,
+            epoch=epoch,
+            first_index=head.log.last_index + 1,
+            link_to=self.upgrade.link_to,
+            install=head.install,
+            rollback=head.rollback,
+        )
+        self.other_heads = OtherHeads(
+            head.runtime,
+            head.namespace,
+            head.fleet.roster,
+            address=head.settings.address,
+            certificate_expires_ms=head.certificate_expires_ms,
+            council=head.council,
+            log=head.log,
+            ledger=self.ledger,
+            shipping=self.shipping,
+            upgrade=self.upgrade,
+            disk_space=head.disk_space,
+            need_lead=need_lead,
+        )
+
+    def log_time_ms(self) -> int:
+        """Return the current log time."""
+        return self.ledger.log_time_ms
+
+    def has_space_for_inline(self) -> bool:
+        """Return whether the heads' disks and the log have enough free space for inline data."""
+        head = self._head
+        others_have_space = self.shipping.others_have_room
+        return head.disk_space.is_roomy and others_have_space and not head.log.is_filling
