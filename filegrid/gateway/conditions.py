@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from filegrid.http.messages import Headers, HttpError
 
-_TAG = re.compile(r'[ \t]*((?:W/)?"[^"]*"|[^",\s]+)[ \t]*(?:,|$)')
+_TAG = re.compile(r'(?:W/)?"[^"]*"|[^",\s]+')
 """Without quotes, too: some clients of S3 send them so."""
 _RANGE = re.compile(r"bytes=[ \t]*([0-9]{0,30})-([0-9]{0,30})[ \t]*", re.IGNORECASE)
 

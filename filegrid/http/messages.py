@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from io import BytesIO
 from typing import Any, Protocol, TypeAlias
 
 from twisted.internet.defer import Deferred
@@ -21,24 +22,27 @@ class Headers:
     """The header fields of a request, as they came. Names are in lower case, values without the
     space around them; each character stands for one byte (ISO 8859-1)."""
 
-    __slots__ = ("_fields",)
+    __slots__ = ("_fields", "_values")
 
     def __init__(self, fields: Iterable[tuple[str, str]] = ()) -> None:
         self._fields = tuple(fields)
+        self._values: dict[str, list[str]] = {}
+        for name, value in self._fields:
+            self._values.setdefault(name, []).append(value)
 
     def __iter__(self) -> Iterator[tuple[str, str]]:
         return iter(self._fields)
 
     def __contains__(self, name: str) -> bool:
-        return any(one == name for one, _ in self._fields)
+        return name in self._values
 
     def all(self, name: str) -> list[str]:
         """The values of each field of this name, in order."""
-        return [value for one, value in self._fields if one == name]
+        return list(self._values.get(name, ()))
 
     def get(self, name: str) -> str | None:
         """The same as one value, joined by commas (RFC 9110, 5.3); None where there is none."""
-        found = self.all(name)
+        found = self._values.get(name)
         return ", ".join(found) if found else None
 
 
@@ -76,7 +80,7 @@ class Request:
 
     method: str
     target: bytes
-    """As it was sent: its path and query, still percent-encoded, nothing normalised."""
+    """The path and query as sent: still percent-encoded, and not normalised."""
     headers: Headers = field(default_factory=Headers)
     body: Body = field(default_factory=BytesBody)
     peer: str = ""
@@ -141,13 +145,13 @@ async def read_whole(body: Body, most_bytes: int) -> bytes:
     too_long = HttpError(413, f"the body is longer than {most_bytes} bytes")
     if body.length is not None and body.length > most_bytes:
         raise too_long
-    pieces = []
+    whole = BytesIO()  # a list of one-byte pieces would keep every receive buffer alive
     while piece := await body.next():
         most_bytes -= len(piece)
         if most_bytes < 0:
             raise too_long
-        pieces.append(piece)
-    return b"".join(pieces)
+        whole.write(piece)
+    return whole.getvalue()
 
 
 def as_header(text: str) -> str:

@@ -19,13 +19,18 @@ from filegrid.runtime import Bytes
 MAX_HEAD_BYTES = 32 * 1024
 """Of the request line and all headers; the longest presigned link with 8 KiB of metadata is half of
 it."""
+MAX_FIELDS = 1000
+"""Header fields in a request. Bounds the work of handlers that look up every field by name."""
 MAX_CHUNK_LINE_BYTES = 1024
 MAX_TRAILER_BYTES = 8 * 1024
 
+# Adjacent repetitions in these patterns must not match the same character: backtracking between
+# them takes quadratic time, before the client has authenticated.
 _TOKEN = rb"[!#$%&'*+\-.^_`|~0-9A-Za-z]+"
 _REQUEST_LINE = re.compile(rb"(%s) ([^\x00-\x20\x7f]+) HTTP/([0-9])\.([0-9])" % _TOKEN)
 _BEGIN = re.compile(rb"[\r\n]*($|[A-Z]+($| ))")
-_FIELD = re.compile(rb"(%s):[ \t]*([^\x00-\x08\x0a-\x1f\x7f]*)" % _TOKEN)
+_FIELD = re.compile(rb"(%s):([^\x00-\x08\x0a-\x1f\x7f]*)" % _TOKEN)
+_ABSOLUTE = re.compile(rb"https?://([^/?#@]+)([/?].*)?", re.IGNORECASE)
 _LENGTH = re.compile(r"[0-9]{1,18}")
 _CHUNK_LINE = re.compile(rb"([0-9A-Fa-f]{1,15})[ \t]*(?:;[^\x00-\x08\x0a-\x1f\x7f]*)?")
 
@@ -194,31 +199,46 @@ def read_head(text: bytes) -> Head:
         raise HttpError(400, "this is no request of HTTP/1.1")
     if found[3] != b"1":
         raise HttpError(505, "HTTP/1.1 is spoken here")
+    if len(lines) > MAX_FIELDS:
+        raise HttpError(431, f"the request has more than {MAX_FIELDS} header fields")
     fields = []
     for line in lines:
         field = _FIELD.fullmatch(line)
         if field is None:
             raise HttpError(400, "a header is malformed")
         name, value = field[1].decode("ascii"), field[2].decode("latin-1")
-        fields.append((name.lower(), value.rstrip(" \t")))
+        fields.append((name.lower(), value.strip(" \t")))
     headers = Headers(fields)
     is_old = found[4] == b"0"
     if len(headers.all("host")) != 1 and not is_old:
         raise HttpError(400, "a request names its host once")
+    target = found[2]
+    if not target.startswith(b"/") and (found[1], target) != (b"OPTIONS", b"*"):
+        target, headers = _origin_form(target, headers)
     expected = headers.get("expect")
     if expected is not None and expected.lower() != "100-continue":
         raise HttpError(417, "only 100-continue can be expected")
     length = _length(headers, is_old=is_old)
-    connection = (headers.get("connection") or "").lower()
+    options = [one.strip(" \t") for one in (headers.get("connection") or "").lower().split(",")]
     return Head(
         method=found[1].decode("ascii"),
-        target=found[2],
+        target=target,
         headers=headers,
         length=length,
-        keeps=not is_old and "close" not in re.split(r"[ \t]*,[ \t]*", connection),
+        keeps=not is_old and "close" not in options,
         knows_chunks=not is_old,
         waits=expected is not None and length != 0 and not is_old,
     )
+
+
+def _origin_form(target: bytes, headers: Headers) -> tuple[bytes, Headers]:
+    """Reduce an absolute target to its path and query; its host replaces Host (RFC 9112, 3.2.2)."""
+    found = _ABSOLUTE.fullmatch(target)
+    if found is None:
+        raise HttpError(400, "the request target must be a path, or an HTTP URL without a user")
+    host, rest = found[1].decode("latin-1"), found[2] or b""
+    others = [field for field in headers if field[0] != "host"]
+    return b"/" + rest.removeprefix(b"/"), Headers([("host", host), *others])
 
 
 def _length(headers: Headers, *, is_old: bool) -> int | None:

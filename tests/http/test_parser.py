@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.http.messages import HttpError
-from filegrid.http.parser import END, MAX_HEAD_BYTES, Head, Parser
+from filegrid.http.parser import END, MAX_FIELDS, MAX_HEAD_BYTES, Head, Parser, read_head
 
 STREAM = (
     b"PUT /files/a%2Fb?x=%20+;y HTTP/1.1\r\nHost: grid\r\nContent-Length: 11\r\n\r\nhello world"
@@ -73,6 +73,17 @@ class Requests(SynchronousTestCase):
         self.assertIsNone(head.headers.get("x-three"))
         self.assertEqual((head.length, head.waits, head.keeps), (3, True, False))
 
+    def test_absolute_target(self) -> None:
+        """An absolute target is reduced to its path and query, and its host overrides Host."""
+        for sent, target in (
+            (b"https://grid:8443/files/a%2Fb?x=1", b"/files/a%2Fb?x=1"),
+            (b"HTTP://grid:8443", b"/"),
+            (b"https://grid:8443?x=/", b"/?x=/"),
+            (b"https://grid:8443//a", b"//a"),
+        ):
+            head = read_head(b"GET %s HTTP/1.1\r\nHost: other" % sent)
+            self.assertEqual((head.target, head.headers.all("host")), (target, ["grid:8443"]))
+
 
 class Refused(SynchronousTestCase):
     def check(self, status: int, text: bytes) -> None:
@@ -103,6 +114,10 @@ class Refused(SynchronousTestCase):
             b"GET /",
             b"GET  / HTTP/1.1",
             b"GET /a b HTTP/1.1",
+            b"GET xfiles/a HTTP/1.1",
+            b"GET ftp://g/a HTTP/1.1",
+            b"GET https:///a HTTP/1.1",
+            b"GET https://user@g/a HTTP/1.1",
             b"\x16\x03\x01 / HTTP/1.1",
         ):
             self.check(400, line + b"\r\nHost: g\r\n\r\n")
@@ -127,6 +142,7 @@ class Refused(SynchronousTestCase):
     def test_bounded(self) -> None:
         """Headers without an end are refused before they fill the memory."""
         self.check(431, b"GET /" + b"a" * MAX_HEAD_BYTES)
+        self.check(431, b"GET / HTTP/1.1\r\nHost: g\r\n" + b"a:\r\n" * MAX_FIELDS + b"\r\n")
         parser = Parser()
         with self.assertRaises(HttpError):
             for _ in range(MAX_HEAD_BYTES):

@@ -8,7 +8,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from typing import TypeAlias
-from xml.etree.ElementTree import Element, ParseError
+from xml.etree.ElementTree import Element, TreeBuilder
+from xml.parsers.expat import ExpatError, ParserCreate
 from xml.sax.saxutils import escape
 
 from filegrid.gateway.s3.errors import S3Error
@@ -22,6 +23,16 @@ NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
 MAX_BYTES = 2 * 1024 * 1024
 """Of a document that comes in: a list of 10,000 parts with a checksum each has 1.6 MB."""
+
+MAX_DEPTH = 16
+"""Nesting of elements. S3's deepest request, a lifecycle rule with a tag filter, has 6 levels."""
+MAX_NODES = 100_000
+"""Elements and attributes together: enough for 10,000 parts with eight fields each."""
+MAX_NAME_LENGTH = 128
+"""Characters in the name of an element or attribute."""
+MAX_TAG_BYTES = 16 * 1024
+"""Tags and comments up to this length are always accepted, and from twice this length never.
+Expat builds all attributes of a tag before it reports any, so counting them is not enough."""
 
 _PLAIN = re.compile("[ -%'-;=?-~]*")
 _UNFIT = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff\ud800-\udfff]")
@@ -73,23 +84,75 @@ def error_document(error: S3Error, resource: str = "") -> bytes:
 
 
 def parse(data: bytes, name: str) -> Element:
-    """The root of a document, with bare names.
+    """Parse a request body into elements without namespaces or attributes.
 
-    :param name: that it must have.
-    :raises S3Error: where it is no XML, or has a DTD, with which a short one can become huge.
+    Time and memory are linear in the length of `data`.
+
+    :param name: the required name of the root element.
+    :raises S3Error: if the body is not XML, has another root or a DTD, or exceeds a limit.
     """
-    from defusedxml import DefusedXmlException  # which only these few requests need
-    from defusedxml.ElementTree import fromstring
-
     try:
-        root: Element = fromstring(data, forbid_dtd=True)
-    except (ParseError, DefusedXmlException, ValueError, LookupError):
-        raise S3Error("MalformedXML", f"the body is no XML document {name}") from None
-    for element in root.iter():
-        element.tag = element.tag.rpartition("}")[2]
+        root = _Reader().read(data)
+    except (ExpatError, ValueError, LookupError):  # the last two: an unsupported encoding
+        raise S3Error("MalformedXML", f"the body is not a well-formed {name} document") from None
     if root.tag != name:
-        raise S3Error("MalformedXML", f"the body is a document {root.tag[:60]}, not {name}")
+        raise S3Error("MalformedXML", f"the root element is {root.tag[:60]}; expected {name}")
     return root
+
+
+class _Reader:
+    """Builds the tree of one document, and enforces the limits while Expat reads it."""
+
+    def __init__(self) -> None:
+        self._tree = TreeBuilder()
+        self._depth = 0
+        self._nodes = 0
+        self._has_advanced = False
+
+    def read(self, data: bytes) -> Element:
+        # Namespace processing stays off: it copies the namespace into every name.
+        parser = ParserCreate()
+        parser.buffer_text = True
+        parser.StartDoctypeDeclHandler = self._doctype
+        parser.StartElementHandler = self._start
+        parser.EndElementHandler = self._end
+        parser.CharacterDataHandler = self._text
+        for at in range(0, len(data), MAX_TAG_BYTES):
+            self._has_advanced = False
+            piece = data[at : at + MAX_TAG_BYTES]
+            parser.Parse(piece, False)
+            if not self._has_advanced and len(piece) == MAX_TAG_BYTES:
+                raise _refused(f"a tag or comment of more than {MAX_TAG_BYTES} bytes")
+        parser.Parse(b"", True)
+        return self._tree.close()
+
+    def _doctype(self, *_: object) -> None:
+        raise _refused("a DTD")  # its entities could expand without bound
+
+    def _start(self, name: str, attributes: dict[str, str]) -> None:
+        self._has_advanced = True
+        self._depth += 1
+        self._nodes += 1 + len(attributes)
+        if self._depth > MAX_DEPTH:
+            raise _refused(f"more than {MAX_DEPTH} levels of elements")
+        if self._nodes > MAX_NODES:
+            raise _refused(f"more than {MAX_NODES} elements and attributes")
+        if max(map(len, (name, *attributes))) > MAX_NAME_LENGTH:
+            raise _refused(f"a name of more than {MAX_NAME_LENGTH} characters")
+        self._tree.start(name.rpartition(":")[2], {})
+
+    def _end(self, name: str) -> None:
+        self._has_advanced = True
+        self._depth -= 1
+        self._tree.end(name.rpartition(":")[2])
+
+    def _text(self, text: str) -> None:
+        self._has_advanced = True
+        self._tree.data(text)
+
+
+def _refused(what: str) -> S3Error:
+    return S3Error("MalformedXML", f"the XML body has {what}, which is not supported")
 
 
 def text_of(element: Element, name: str) -> str:

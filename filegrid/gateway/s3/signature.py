@@ -210,6 +210,8 @@ def _claim(
             raise not_there(payload[:80])
         raise S3Error("InvalidArgument", f"x-amz-content-sha256 is an SHA-256 or {UNSIGNED}")
     names = fields.get("SignedHeaders", "").split(";")
+    if len(set(names)) < len(names):  # each repetition would copy the header's value again
+        raise S3Error("AuthorizationHeaderMalformed", "SignedHeaders lists a header more than once")
     _check_signed(request.headers, names)
     return Claim(
         access_key=credential[1],

@@ -1,0 +1,1 @@
+"""Fuzz targets for the parsers that read requests, and seeded property tests that use them."""
