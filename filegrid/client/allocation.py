@@ -6,11 +6,13 @@ from collections import deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from filegrid.client.context import Context
+from filegrid.client.avoided import Avoided
+from filegrid.client.nearness import Nearness
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.patience import Patience
-from filegrid.client.session import SESSION_ENDED
+from filegrid.client.session import SESSION_ENDED, Session
 from filegrid.client.turns import Turns
+from filegrid.client.ways import Ways
 from filegrid.errors import InvalidPath, NoSpace, Unavailable
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import Spread
@@ -33,6 +35,20 @@ class Rule:
     spread: Spread.ValueType
 
 
+@dataclass(frozen=True, slots=True)
+class Placement:
+    """The state that all allocators of a client share.
+
+    :ivar unwritable: servers that recently failed a write.
+    :ivar ways: the known pairs of servers that cannot reach each other.
+    """
+
+    session: Session
+    unwritable: Avoided
+    nearness: Nearness
+    ways: Ways
+
+
 class Allocator:
     """Gives each chunk of one upload its pipeline.
 
@@ -43,7 +59,7 @@ class Allocator:
 
     def __init__(
         self,
-        context: Context,
+        placement: Placement,
         session: OpenedSession,
         replication: int,
         path: str,
@@ -52,7 +68,7 @@ class Allocator:
         self.session = session
         self.replication = replication
         self.least_replicas = min(replication or session.replication, session.min_replicas)
-        self._context = context
+        self._placement = placement
         self._path = path
         self._spread = spread
         self._ready: deque[Sequence[wire.Target]] = deque()
@@ -66,7 +82,7 @@ class Allocator:
 
     def avoid(self, servers: Collection[str]) -> None:
         """They failed; what was given out ahead may name them."""
-        self._context.unwritable.add(servers)
+        self._placement.unwritable.add(servers)
         self._ready.clear()
 
     async def targets(self, length: int) -> Sequence[wire.Target]:
@@ -92,20 +108,20 @@ class Allocator:
         :param path: of a file that one of them is for, where they are not all for the same.
         """
         path = path or self._path
-        calls = self._context.session
-        avoided = self._context.unwritable.servers()
+        calls = self._placement.session
+        avoided = self._placement.unwritable.servers()
         if avoided:
             try:
-                patience = Patience(self._context.runtime, AGAIN_SECONDS)
+                patience = Patience(calls.runtime, AGAIN_SECONDS)
                 return await self._ask(path, count, length, avoided, patience)
             except (NoSpace, Unavailable):
-                self._context.unwritable.clear()  # better one that failed before than none
+                self._placement.unwritable.clear()  # better one that failed before than none
         return await self._ask(path, count, length, (), calls.patience())
 
     async def _ask(
         self, path: str, count: int, length: int, exclude: Collection[str], patience: Patience
     ) -> tuple[list[Sequence[wire.Target]], Rule]:
-        calls = self._context.session
+        calls = self._placement.session
         request = wire.Allocate(
             session=self.session.id,
             count=count,
@@ -114,7 +130,7 @@ class Allocator:
             exclude=sorted(exclude),
             path=path,
             spread=self._spread,
-            rack=self._context.nearness.rack,
+            rack=self._placement.nearness.rack,
         )
         try:
             answer = await calls.call(request, wire.Allocation, patience)
@@ -132,7 +148,7 @@ class Allocator:
             list(targets.targets) for targets in answer.chunks if targets.targets
         ]
         for one in answer.apart:
-            self._context.ways.learn(one.server, one.other)
+            self._placement.ways.learn(one.server, one.other)
         if answer.replication:
             self.least_replicas = min(answer.replication, self.session.min_replicas)
         if not placed:

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import pairwise
 
-from filegrid.client.access import Access
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.manifest import Placed
 from filegrid.hashing import ChunkHasher
 from filegrid.model import BLOCK_BYTES, Chunk, Digest, digest_over, part_ends
@@ -103,7 +103,7 @@ class Base:
         return digests + [chunk.digest for chunk in chunks]
 
 
-async def look_at_base(access: Access, content: Content, *, takes_parts: bool) -> Base:
+async def look_at_base(context: Context, content: Content, *, takes_parts: bool) -> Base:
     """Choose what is kept of `content`.
 
     :param takes_parts: whether a chunk may be made of parts; else its last chunk is written anew.
@@ -124,7 +124,7 @@ async def look_at_base(access: Access, content: Content, *, takes_parts: bool) -
         found: dict[int, bytes] = {}
 
         async def look(part: Placed, end: int) -> None:
-            found[part.start] = await _block_digests(access, content, whole, part, end)
+            found[part.start] = await _block_digests(context, content, whole, part, end)
 
         await gather(look(part, end) for part, end in zip(parts, ends, strict=True))
         blocks = b"".join(found[part.start] for part in parts)
@@ -173,14 +173,14 @@ def _least_kept(chunk_bytes: int) -> int:
 
 
 async def _block_digests(
-    access: Access, content: Content, index: int, part: Placed, end: int
+    context: Context, content: Content, index: int, part: Placed, end: int
 ) -> bytes:
     """Of the blocks of a part that count up to `end`, a multiple of 64 KiB in the file's chunk."""
     first = max(0, part.start)
-    verifier = access.digests.get(part.chunk.id)
+    verifier = context.digests.get(part.chunk.id)
     if verifier is None:  # reading a block brings the digests of all, unless the part is small
         await _read(content, index, first, first + BLOCK_BYTES)
-        verifier = access.digests.get(part.chunk.id)
+        verifier = context.digests.get(part.chunk.id)
     if verifier is not None:
         return verifier.digests(first - part.start, end - part.start)
     return (await _read(content, index, first, end)).digests

@@ -11,7 +11,7 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 
 from filegrid.backup import Verifier
-from filegrid.client.access import Access
+from filegrid.client.context import Context
 from filegrid.client.download import open_for
 from filegrid.client.local_target import LocalTarget
 from filegrid.errors import GridError, InvalidRequest, VersionConflict
@@ -51,37 +51,37 @@ class BackedUp:
     size: int
 
 
-async def back_up(access: Access, path: Path) -> BackedUp:
+async def back_up(context: Context, path: Path) -> BackedUp:
     """Fetch a backup into the file `path`, which appears whole and checked or not at all.
 
     :raises GridError: why it could not be; an old file of that name is as it was.
     """
     for left in reversed(range(MAX_TRIES)):
-        target = await _open(access, path)
+        target = await _open(context, path)
         try:
-            return await _fetch(access, target, path)
+            return await _fetch(context, target, path)
         except VersionConflict:
             if not left:
                 raise
         finally:
-            await access.runtime.threads.run(target.discard)
+            await context.runtime.threads.run(target.discard)
     raise AssertionError("the last try returns or raises")
 
 
-async def _open(access: Access, path: Path) -> LocalTarget:
-    target = await open_for(access.runtime, path, overwrite=True)
+async def _open(context: Context, path: Path) -> LocalTarget:
+    target = await open_for(context.runtime, path, overwrite=True)
     if not isinstance(target, LocalTarget):
         target.close()
         raise InvalidRequest("a backup is checked before it has its name: give a file", str(path))
     return target
 
 
-async def _fetch(access: Access, target: LocalTarget, path: Path) -> BackedUp:
-    session, threads = access.session, access.runtime.threads
+async def _fetch(context: Context, target: LocalTarget, path: Path) -> BackedUp:
+    session, threads = context.session, context.runtime.threads
     begun = await session.call(wire.BeginBackup(), wire.BackupBegun)
     verifier, offset = Verifier(str(path)), 0
     try:
-        async for data in _pieces(access, begun.backup):
+        async for data in _pieces(context, begun.backup):
             await threads.run(target.write, [data], offset)
             await threads.run(verifier.update, data)
             offset += len(data)
@@ -104,15 +104,15 @@ async def _fetch(access: Access, target: LocalTarget, path: Path) -> BackedUp:
     )
 
 
-async def _pieces(access: Access, backup: int) -> AsyncIterator[bytes]:
+async def _pieces(context: Context, backup: int) -> AsyncIterator[bytes]:
     """All of it in order, some pieces asked for ahead."""
 
     def ask(offset: int) -> Deferred[wire.BackupPiece]:
         request = wire.ReadBackup(backup=backup, offset=offset, length=PIECE_BYTES)
-        return Deferred.fromCoroutine(access.session.call(request, wire.BackupPiece))
+        return Deferred.fromCoroutine(context.session.call(request, wire.BackupPiece))
 
     while not (first := await ask(0)).length:
-        await access.runtime.sleep(LOOK_SECONDS)
+        await context.runtime.sleep(LOOK_SECONDS)
     yield first.data
     ahead: deque[Deferred[wire.BackupPiece]] = deque()
     asked = len(first.data)

@@ -47,7 +47,7 @@ class Bench:
         told: Callable[[str, dict[str, Any]], None] = lambda name, figures: None,
     ) -> None:
         self._client = client
-        self._runtime = client.access.runtime
+        self._runtime = client.context.runtime
         self._amount = amount
         self._told = told
         self._folder = f"/.bench-{self._runtime.random.getrandbits(48):012x}"

@@ -175,7 +175,7 @@ class Checker:
 
     def __init__(self, client: GridClient, found: Callable[[Finding], None]) -> None:
         self._client = client
-        self._access = client.access
+        self._context = client.context
         self._found = found
         self._group = _Group()
         self._reported: set[bytes] = set()
@@ -184,7 +184,7 @@ class Checker:
     async def ask(self, path: str) -> None:
         """Report what the head knows to be wrong at `path` and below."""
         path = findable(path)
-        status = await self._access.session.call(head_pb2.GetStatus(), head_pb2.Status)
+        status = await self._context.session.call(head_pb2.GetStatus(), head_pb2.Status)
         if path == "/":
             self.summary.files, self.summary.chunks = status.files, status.chunks.total
         else:
@@ -233,7 +233,7 @@ class Checker:
 
     async def _wait_for_reports(self) -> None:
         """After a start of the head, give the servers their time: unknown is not missing (R18)."""
-        patience = self._access.session.patience()
+        patience = self._context.session.patience()
         while (await self._deficits(b"", 1)).locations_incomplete:
             if not await patience.pause():
                 self.summary.incomplete = True
@@ -241,7 +241,7 @@ class Checker:
 
     async def _deficits(self, after: bytes, limit: int) -> head_pb2.Deficits:
         request = head_pb2.ListDeficits(after=after, limit=limit, in_one_rack=True)
-        return await self._access.session.call(request, head_pb2.Deficits)
+        return await self._context.session.call(request, head_pb2.Deficits)
 
     def _judge_deficit(self, deficit: head_pb2.Deficit, *, incomplete: bool) -> None:
         replicas = [Checked(server=one.server, state=one.state) for one in deficit.replicas]
@@ -300,7 +300,7 @@ class Checker:
     async def _renewed(self, member: _Member) -> _Member | None:
         """With another ticket; None where the file does not have that chunk any more."""
         with suppress(ContentCollected):
-            manifest = Manifest(self._access.session, member.stat, takes_data=True)
+            manifest = Manifest(self._context.session, member.stat, takes_data=True)
             placed = await manifest.placed(member.placed.index)
             for one in placed.parts or [placed]:
                 if one.chunk == member.placed.chunk:
@@ -314,7 +314,7 @@ class Checker:
         for one, replica in zip(checked, placed.replicas, strict=True):
             if one.state == head_pb2.REPLICA_STATE_CORRUPT != replica.state:
                 reason = IntegrityError("fsck found it corrupt", placed.chunk.id.hex())
-                self._access.complain(placed.chunk.id, replica.server, reason)
+                self._context.complain(placed.chunk.id, replica.server, reason)
         good = sum(one.state == head_pb2.REPLICA_STATE_GOOD for one in checked)
         trouble = _trouble(checked, placed.incomplete)
         if trouble is None and good < stat.replication:
@@ -375,12 +375,12 @@ async def inspect(
 async def stored_manifest(client: GridClient, stat: Stat) -> Manifest:
     """Where a file is, once it has replicas: a short one gets them in a moment, where there are
     servers that take them."""
-    session = client.access.session
+    session = client.context.session
     manifest = Manifest(session, stat, takes_data=True)
     last = stat.chunk_count - 1
     if last >= 0 and (await manifest.placed(last)).data:
         with suppress(Unavailable):
-            soon = Manifest(session, stat, patience=Patience(client.access.runtime, SOON_SECONDS))
+            soon = Manifest(session, stat, patience=Patience(client.context.runtime, SOON_SECONDS))
             await soon.placed(last)
             return soon
     return manifest
@@ -406,15 +406,15 @@ async def _ask(
         verify=verify,
         tickets=tickets if any(tickets) else (),
     )
-    patience = client.access.session.patience()
+    patience = client.context.session.patience()
     while True:
         try:
-            answer = await client.access.pool.ask(
+            answer = await client.context.pool.ask(
                 Address.parse(address),
                 request,
                 chunk_pb2.Inspection,
                 timeout_seconds=(
-                    INSPECT_SECONDS if verify else client.access.at_most(LOCATE_SECONDS)
+                    INSPECT_SECONDS if verify else client.context.at_most(LOCATE_SECONDS)
                 ),
             )
         except Busy as error:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.access import Access
-from filegrid.client.context import MAX_TICKETS
+from filegrid.client.context import MAX_TICKETS, Context
 from filegrid.client.manifest import Manifest, Placed
 from filegrid.client.session import SEE_STATUS
 from filegrid.client.source import Source
@@ -25,7 +24,7 @@ class ChunkReader:
 
     def __init__(
         self,
-        access: Access,
+        context: Context,
         manifest: Manifest,
         path: str,
         index: int,
@@ -33,14 +32,14 @@ class ChunkReader:
         end: int,
         part: ChunkId | None = None,
     ) -> None:
-        self._access = access
+        self._context = context
         self._manifest = manifest
         self._path = path
         self._index = index
         self._part = part
         self._at = start
         self._end = end
-        self._patience = access.session.patience()
+        self._patience = context.session.patience()
         self._tried: list[Source] = []
         self._placed: Placed
         self._source: Source | None = None
@@ -59,7 +58,7 @@ class ChunkReader:
         while self._at < self._end:
             source = self._source or await self._begin()
             try:
-                self._source, blocks = await self._access.hedges.next(
+                self._source, blocks = await self._context.hedges.next(
                     source, self._another, self._patience
                 )
             except TicketRefused as refusal:
@@ -119,7 +118,7 @@ class ChunkReader:
         chunk = self._placed.chunk
         start = self._at - self._at % BLOCK_BYTES
         end = min(blocks_in(self._end) * BLOCK_BYTES, chunk.length)
-        source = Source(self._access, replica, chunk, start, end, self._placed.ticket)
+        source = Source(self._context, replica, chunk, start, end, self._placed.ticket)
         self._tried.append(source)
         return source
 
@@ -127,23 +126,23 @@ class ChunkReader:
         """The replicas worth trying, the best first."""
         failed = self._failures()
         avoided = self._avoided()
-        distant = self._access.short_circuit.distant()
+        distant = self._context.short_circuit.distant()
         usable = [
             replica
             for replica in self._placed.replicas
             if replica.state in _USABLE and replica.server not in failed
         ]
-        self._access.runtime.random.shuffle(usable)
+        self._context.runtime.random.shuffle(usable)
 
         def merit(replica: wire.Replica) -> tuple[int, bool, int, bool, bool]:
-            steps, is_far = self._access.nearness.distance(replica.server, replica.rack)
+            steps, is_far = self._context.nearness.distance(replica.server, replica.rack)
             is_avoided, is_distant = replica.server in avoided, replica.server in distant
             return _USABLE[replica.state], is_avoided, steps, is_distant, is_far
 
         return sorted(usable, key=merit)
 
     def _avoided(self) -> set[str]:
-        return self._access.unreadable.servers() | self._access.hedges.owing()
+        return self._context.unreadable.servers() | self._context.hedges.owing()
 
     def _failures(self) -> dict[str, GridError]:
         return {

@@ -6,7 +6,7 @@ from functools import cached_property
 
 from twisted.internet.interfaces import IReactorTime
 
-from filegrid.client.access import Access
+from filegrid.client.context import Context
 from filegrid.client.manifest import Manifest
 from filegrid.client.reader import AHEAD_BYTES, SEGMENT_BYTES, Reader
 from filegrid.client.span import Span
@@ -25,22 +25,22 @@ class Content:
     """
 
     def __init__(
-        self, access: Access, stat: Stat, first_page: wire.ManifestPage | None = None
+        self, context: Context, stat: Stat, first_page: wire.ManifestPage | None = None
     ) -> None:
         self.stat = stat
         self.given = _whole(stat, first_page)
-        self._access = access
+        self._context = context
         self._first_page = first_page
 
     @cached_property
     def manifest(self) -> Manifest:
         """Its chunks; nobody asks for those of a short file that came along."""
-        return Manifest(self._access.session, self.stat, self._first_page, takes_data=True)
+        return Manifest(self._context.session, self.stat, self._first_page, takes_data=True)
 
     @property
     def clock(self) -> IReactorTime:
         """By which it is read."""
-        return self._access.runtime.clock
+        return self._context.runtime.clock
 
     async def pread(self, offset: int, length: int) -> bytes:
         """The bytes from `offset` on, up to `length`; fewer only at the end of the file.
@@ -91,7 +91,7 @@ class Content:
         """The bytes of chunk `index` from `start` to before `end`, or to its own end."""
         length = min(self.stat.chunk_bytes, self.stat.size - index * self.stat.chunk_bytes)
         return Span(
-            self._access,
+            self._context,
             self.manifest,
             self.stat.path,
             index,

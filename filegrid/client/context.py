@@ -1,21 +1,26 @@
-"""What every part of a client works with."""
+"""The connections, caches and batch queues that all operations of a client share."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredList
 
+from filegrid.client.allocation import Placement
 from filegrid.client.avoided import Avoided
 from filegrid.client.digests import DigestCache
 from filegrid.client.fetching import Fetches
+from filegrid.client.hedging import Hedges
+from filegrid.client.key_session import KeySession
 from filegrid.client.latencies import Latencies
+from filegrid.client.lookups import Lookups
 from filegrid.client.nearness import Nearness
 from filegrid.client.payload import Spool
 from filegrid.client.ranges import Ranges
-from filegrid.client.session import Session
+from filegrid.client.session import GOODBYE_SECONDS, Session
 from filegrid.client.short_circuit import ShortCircuit
+from filegrid.client.small_writes import SmallWrites
 from filegrid.client.ways import Ways
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, TicketRefused
 from filegrid.model import ChunkId
@@ -37,7 +42,7 @@ REPORT_SECONDS = 2.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Context:
-    """The way to the heads, the way to the chunk servers, and what is known of both."""
+    """A client's connections to the heads and chunk servers, and its knowledge of both."""
 
     runtime: Runtime
     session: Session
@@ -57,12 +62,46 @@ class Context:
     fetches: Fetches = field(init=False)
     ranges: Ranges = field(init=False)
     ways: Ways = field(init=False)
+    hedges: Hedges = field(init=False)
+    placement: Placement = field(init=False)
+    small_writes: SmallWrites = field(init=False)
+    lookups: Lookups = field(init=False)
 
     def __post_init__(self) -> None:
         # Made of what is here already; all is frozen from now on.
         object.__setattr__(self, "fetches", Fetches(self.runtime.clock, self.pool))
         object.__setattr__(self, "ranges", Ranges(self.runtime.clock, self.pool))
         object.__setattr__(self, "ways", Ways(self.runtime.clock))
+        object.__setattr__(self, "hedges", Hedges(self.runtime.clock, self.latencies))
+        placement = Placement(self.session, self.unwritable, self.nearness, self.ways)
+        object.__setattr__(self, "placement", placement)
+        object.__setattr__(self, "small_writes", SmallWrites(placement, self.pool, self.report))
+        object.__setattr__(self, "lookups", Lookups(self.session))
+
+    def acting_for(self, access_key: str) -> Context:
+        """Return a context for the requests of one access key; end it with :meth:`end_own`.
+
+        It shares the connections and caches, but has its own batch queues, so requests of
+        different keys are never sent together.
+        """
+        return replace(self, session=KeySession(self.session, access_key))
+
+    async def end_own(self) -> None:
+        """Fail this context's requests in flight, and leave the shared connections open."""
+        await self.hedges.close()
+        await self.small_writes.close()
+        await self.fetches.close()
+        await self.ranges.close()
+        await self.lookups.close()
+
+    async def close(self) -> None:
+        """Wait a bounded time for pending complaints, then close the connections and session."""
+        pending = DeferredList(list(self.complaints), consumeErrors=True)
+        await pending.addTimeout(GOODBYE_SECONDS, self.runtime.clock)
+        await self.end_own()
+        self.short_circuit.close()
+        self.pool.close()
+        await self.session.close()
 
     def at_most(self, seconds: float) -> float:
         """No longer than the caller waits for anything."""

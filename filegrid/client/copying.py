@@ -82,13 +82,13 @@ class _Copying:
         request = MakeFolder(
             path=self._path(folder), parents=self._overwrite, attributes=folder.attributes()
         )
-        await self._client.access.session.change(request, Node)
+        await self._client.context.session.change(request, Node)
 
     async def _copy(self, entry: Stat) -> None:
         path = self._path(entry)
         if entry.kind == "link":
             ingest = Ingest(
-                access=self._client.access,
+                context=self._client.context,
                 path=path,
                 replication=None,
                 overwrite=self._overwrite,
@@ -96,7 +96,7 @@ class _Copying:
             )
             await ingest.from_bytes(b"")
         else:
-            joint = Joint(access=self._client.access, path=path, overwrite=self._overwrite)
+            joint = Joint(context=self._client.context, path=path, overwrite=self._overwrite)
             await joint.copy(entry.path)
         self._report.kept(entry.size)
 

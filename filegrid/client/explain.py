@@ -25,7 +25,7 @@ async def explain(client: GridClient, path: str) -> dict[str, Any]:
     stat = await client.stat(path)
     if stat.is_folder:
         raise IsAFolder("this is a folder", stat.path)
-    status = await client.access.session.call(wire.GetStatus(), wire.Status)
+    status = await client.context.session.call(wire.GetStatus(), wire.Status)
     servers = {server.name: server for server in status.chunk_servers}
     chunks = [
         explain_chunk(stat, placed, checked, servers)

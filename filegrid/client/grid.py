@@ -11,12 +11,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, TypeAlias, overload
 
 from filegrid.client import download
-from filegrid.client.access import Access
 from filegrid.client.accounts import Accounts
 from filegrid.client.attributes import of_words
 from filegrid.client.avoided import Avoided
 from filegrid.client.awake import AwakeClock
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.copying import copy_folder
 from filegrid.client.digests import DigestCache
 from filegrid.client.ingest import Ingest, open_content
@@ -80,7 +80,7 @@ class GridClient(Names, Supervision):
         connect_seconds = min(CONNECT_SECONDS, timeout_seconds)
         pool = DataPool(runtime, lambda: hello_of(identity), connect_seconds)
         digests = DigestCache()
-        self.access = Access(
+        self.context = Context(
             runtime=runtime,
             session=Session(runtime, identity, heads, timeout_seconds, elapsed_seconds),
             pool=pool,
@@ -90,11 +90,16 @@ class GridClient(Names, Supervision):
             unreadable=Avoided(runtime.clock),
             unwritable=Avoided(runtime.clock),
         )
-        self.accounts = Accounts(self.access.session)
+        self.accounts = Accounts(self.context.session)
         self.certificate_expires_at: datetime | None = None
         self._owns_runtime = False
         self._renewal: Renewal | None = None
-        self.access.session.start()
+        self.context.session.start()
+
+    @property
+    def access(self) -> Context:
+        """The earlier name of :attr:`context`."""
+        return self.context
 
     @classmethod
     async def connect(
@@ -136,7 +141,7 @@ class GridClient(Names, Supervision):
         client.certificate_expires_at = credentials.expires_at
         if renews_itself(credentials, runtime.clock.seconds()):
             client._renewal = Renewal(
-                runtime, credentials, lambda request: client.access.session.call(request, Renewed)
+                runtime, credentials, lambda request: client.context.session.call(request, Renewed)
             )
             client._renewal.start()
         return client
@@ -148,23 +153,23 @@ class GridClient(Names, Supervision):
         Its :meth:`close` ends what is under way there, and leaves this one as it is.
         """
         client = copy(self)
-        client.access = self.access.acting_for(access_key)
-        client.accounts = Accounts(client.access.session)
+        client.context = self.context.acting_for(access_key)
+        client.accounts = Accounts(client.context.session)
         return client
 
     async def close(self) -> None:
         """Take leave of the grid; what is under way fails. Nothing is left on the reactor."""
-        if isinstance(self.access.session, KeySession):
-            await self.access.end_own()
-            await self.access.session.close()
+        if isinstance(self.context.session, KeySession):
+            await self.context.end_own()
+            await self.context.session.close()
             return
         if self._renewal is not None:
             await self._renewal.stop(GOODBYE_SECONDS)
-        await self.access.close()
+        await self.context.close()
         self._clock.stop()
         if self._owns_runtime:
             self._owns_runtime = False
-            await end_runtime(self.access.runtime)
+            await end_runtime(self.context.runtime)
 
     # Contents
 
@@ -312,7 +317,7 @@ class GridClient(Names, Supervision):
         """
         content = await self.open_read(path)
         report = moved or (lambda _: None)
-        runtime = self.access.runtime
+        runtime = self.context.runtime
         if isinstance(target, (str, os.PathLike)):
             async with Saves(runtime) as saves:
                 await download.to_path(
@@ -353,12 +358,12 @@ class GridClient(Names, Supervision):
 
     async def open_read(self, path: AnyPath) -> Content:
         """The version that the file has now; it stays this version (R19)."""
-        content, _ = await open_content(self.access, findable(path))
+        content, _ = await open_content(self.context, findable(path))
         return content
 
     async def read_bytes(self, path: AnyPath, offset: int = 0, length: int | None = None) -> bytes:
         """The bytes from `offset` on, up to `length` or to the end of the file."""
-        content, _ = await open_content(self.access, findable(path))
+        content, _ = await open_content(self.context, findable(path))
         return await content.pread(offset, content.stat.size if length is None else length)
 
     async def copy(
@@ -391,7 +396,7 @@ class GridClient(Names, Supervision):
             await copy_folder(self, source, target, overwrite=overwrite)
             return await self.stat(target)
         joint = Joint(
-            access=self.access,
+            context=self.context,
             path=normal(target),
             overwrite=overwrite,
             replication=replication,
@@ -421,7 +426,7 @@ class GridClient(Names, Supervision):
             meanwhile.
         """
         joint = Joint(
-            access=self.access,
+            context=self.context,
             path=normal(target),
             overwrite=overwrite,
             replication=replication,
@@ -438,7 +443,7 @@ class GridClient(Names, Supervision):
         **choices: Any,
     ) -> Ingest:
         return Ingest(
-            access=self.access,
+            context=self.context,
             path=normal(path),
             replication=replication,
             overwrite=overwrite,

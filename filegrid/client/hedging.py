@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
+from typing import Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -20,7 +21,6 @@ from twisted.python.failure import Failure
 from filegrid.client.answers import Answers
 from filegrid.client.latencies import Latencies
 from filegrid.client.patience import Patience
-from filegrid.client.source import Source
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.net.tasks import Tasks
 from filegrid.trace import Trace, current, enter, leave
@@ -43,6 +43,25 @@ MAX_SAVED = 10.0
 """Second requests in a row, after many requests that needed none."""
 
 
+class BlockSource(Protocol):
+    """A read from one replica, which can be raced against a read from another."""
+
+    server: str
+
+    @property
+    def received_bytes(self) -> int: ...
+
+    @property
+    def moved_bytes(self) -> int: ...
+
+    async def next(self) -> _Blocks: ...
+
+    def drop(self) -> None: ...
+
+
+S = TypeVar("S", bound=BlockSource)
+
+
 class Hedges:
     """The second requests of a client, and the first ones that it still waits for."""
 
@@ -58,8 +77,8 @@ class Hedges:
         return {server for server, count in self._owing.items() if count}
 
     async def next(
-        self, first: Source, another: Callable[[set[str]], Source | None], patience: Patience
-    ) -> tuple[Source, _Blocks]:
+        self, first: S, another: Callable[[set[str]], S | None], patience: Patience
+    ) -> tuple[S, _Blocks]:
         """The next blocks of a source, or of another one where it is late; and of which.
 
         :param another: one that would begin at the same place, on none of these servers.
@@ -81,8 +100,8 @@ class Hedges:
 
     def _late(
         self,
-        race: _Race,
-        another: Callable[[set[str]], Source | None],
+        race: _Race[S],
+        another: Callable[[set[str]], S | None],
         patience: Patience,
         trace: Trace | None,
     ) -> None:
@@ -121,19 +140,19 @@ class Hedges:
         """Wait for nobody any more."""
         await self._tasks.stop()
 
-    async def _wait_for(self, source: Source, answer: Deferred[_Blocks]) -> None:
+    async def _wait_for(self, source: BlockSource, answer: Deferred[_Blocks]) -> None:
         with suppress(GridError):  # the source tells
             await answer
         source.drop()
         self._owing[source.server] -= 1
 
 
-class _Race(Answers["Source", _Blocks, "tuple[Source, _Blocks]"]):
+class _Race(Answers[S, _Blocks, tuple[S, _Blocks]]):
     """Sources that were asked for the same blocks: over with the first that has them, or where the
     last one has failed.
     """
 
-    def __init__(self, now: float, first: Source, answer: Deferred[_Blocks]) -> None:
+    def __init__(self, now: float, first: S, answer: Deferred[_Blocks]) -> None:
         super().__init__()
         self.first = first
         self.received_bytes = first.received_bytes
@@ -141,7 +160,7 @@ class _Race(Answers["Source", _Blocks, "tuple[Source, _Blocks]"]):
         self.silent_since = now
         self.wait_for(first, answer)
 
-    def judge(self, asked: Source, outcome: _Blocks | Failure) -> None:
+    def judge(self, asked: S, outcome: _Blocks | Failure) -> None:
         if not isinstance(outcome, Failure):
             self.end((asked, outcome))
         elif not self.left:

@@ -9,12 +9,12 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from filegrid.client.access import Access
 from filegrid.client.appending import look_at_base
 from filegrid.client.attributes import of_local
 from filegrid.client.comparing import local_digests
 from filegrid.client.conditions import gone_on, version_wanted
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.local import local_errors, read_piece
 from filegrid.client.local_source import LocalSource, Whole, open_source
 from filegrid.client.payload import BytesPayload, FilePayload, flat
@@ -60,7 +60,7 @@ class Ingest:
     :ivar chunk_bytes: length of its chunks, a multiple of 64 KiB; None for the grid's usual one.
     """
 
-    access: Access
+    context: Context
     path: str
     replication: int | None
     overwrite: bool
@@ -84,7 +84,7 @@ class Ingest:
         :param is_file: as of :func:`open_source`.
         :raises SourceChanged: where it changed otherwise; nothing is published then.
         """
-        opening = self.access.runtime.threads.run(partial(open_source, source, is_file=is_file))
+        opening = self.context.runtime.threads.run(partial(open_source, source, is_file=is_file))
         opened = await claimed(opening, _let_go)
         if isinstance(opened, Whole):
             return await self.from_whole(opened)
@@ -126,8 +126,8 @@ class Ingest:
 
     async def _short(self, data: memoryview) -> Stat | None:
         """Publish it with its contents; None where those have to go to chunk servers first."""
-        if_version = await version_wanted(self.access.session, self.if_version, self.path)
-        session, now = await self.access.session.opened(), self.access.runtime.clock.seconds()
+        if_version = await version_wanted(self.context.session, self.if_version, self.path)
+        session, now = await self.context.session.opened(), self.context.runtime.clock.seconds()
         chunk_bytes = self.chunk_bytes or session.chunk_bytes
         length = len(data)
         if length > chunk_bytes or not session.takes_inline(
@@ -145,7 +145,7 @@ class Ingest:
             attributes=self.attributes,
         )
         try:
-            node = await publish_along(self.access, session, request, bytes(data))
+            node = await publish_along(self.context, session, request, bytes(data))
         finally:
             session.end_upload(request.content_id)
         if node is None:
@@ -158,7 +158,7 @@ class Ingest:
         """Upload the rest of a file object; it is read in a thread, never by two at once."""
         writer = await self.open()
         try:
-            while piece := await self.access.runtime.threads.run(_read, stream):
+            while piece := await self.context.runtime.threads.run(_read, stream):
                 await writer.write(piece)
             return await writer.publish()
         except Exception:
@@ -174,7 +174,7 @@ class Ingest:
         await self.refuse_early()
         upload = await self._upload()
         if_version = self.if_version or 0
-        return StreamUpload(self.access, upload, replace=self.overwrite, if_version=if_version)
+        return StreamUpload(self.context, upload, replace=self.overwrite, if_version=if_version)
 
     async def open_appending(self) -> StreamUpload:
         """An upload that begins with what the file holds now, where there is one.
@@ -184,20 +184,20 @@ class Ingest:
         meanwhile.
         """
         try:
-            content, takes_parts = await open_content(self.access, self.path)
+            content, takes_parts = await open_content(self.context, self.path)
         except NoSuchPath:
-            return StreamUpload(self.access, await self._upload(), replace=False, appends=True)
+            return StreamUpload(self.context, await self._upload(), replace=False, appends=True)
         stat = content.stat
-        base = await look_at_base(self.access, content, takes_parts=takes_parts)
+        base = await look_at_base(self.context, content, takes_parts=takes_parts)
         upload = Upload(
-            self.access,
-            await self.access.session.opened(),
+            self.context,
+            await self.context.session.opened(),
             stat.path,  # where links at this path lead
             replication=self.replication,
             base=base,
             moved=self.moved,
         )
-        writer = StreamUpload(self.access, upload, replace=True, base_version=stat.version)
+        writer = StreamUpload(self.context, upload, replace=True, base_version=stat.version)
         reader = content.reader(base.size)
         try:
             while piece := await reader.next():
@@ -215,10 +215,10 @@ class Ingest:
         :raises NoSuchPath, NotAFolder: of the folder that it should be in.
         """
         try:
-            found = await look_up(self.access, self.path)
+            found = await look_up(self.context, self.path)
         except NoSuchPath:
             parent = join_path(split_path(self.path)[:-1])
-            if not (await look_up(self.access, parent)).is_folder:
+            if not (await look_up(self.context, parent)).is_folder:
                 raise NotAFolder("this is a file, not a folder", parent) from None
             if self.if_version is not None:
                 raise gone_on(self.path) from None
@@ -255,9 +255,9 @@ class Ingest:
         :param sent: digests of its chunks.
         :raises SourceChanged: where it is not.
         """
-        if not await self.access.runtime.threads.run(source.check_whole):
+        if not await self.context.runtime.threads.run(source.check_whole):
             return
-        if await local_digests(self.access.runtime, source, chunk_bytes) != sent:
+        if await local_digests(self.context.runtime, source, chunk_bytes) != sent:
             raise source.changed("it was changed during the upload")
         if self.noted is not None:
             self.noted(
@@ -275,10 +275,10 @@ class Ingest:
         return await upload.publish(replace=self.overwrite, if_version=self.if_version or 0)
 
     async def _upload(self) -> Upload:
-        await version_wanted(self.access.session, self.if_version, self.path)
+        await version_wanted(self.context.session, self.if_version, self.path)
         return Upload(
-            self.access,
-            await self.access.session.opened(),
+            self.context,
+            await self.context.session.opened(),
             self.path,
             replication=self.replication,
             moved=self.moved,
@@ -287,21 +287,21 @@ class Ingest:
         )
 
 
-async def open_content(access: Access, path: str) -> tuple[Content, bool]:
+async def open_content(context: Context, path: str) -> tuple[Content, bool]:
     """The version that a file has now; and whether an append may keep a part of its last chunk.
 
     :raises NoSuchPath, IsAFolder: as they say.
     """
-    opened = await access.lookups.open(path)
+    opened = await context.lookups.open(path)
     stat = Stat.from_wire(opened.node)
     if stat.is_folder:
         raise IsAFolder("this is a folder", stat.path)
-    return Content(access, stat, opened.page), opened.takes_parts
+    return Content(context, stat, opened.page), opened.takes_parts
 
 
-async def look_up(access: Access, path: str) -> Stat:
+async def look_up(context: Context, path: str) -> Stat:
     """:raises NoSuchPath: where nothing has this path."""
-    return Stat.from_wire(await access.lookups.find(path))
+    return Stat.from_wire(await context.lookups.find(path))
 
 
 def _let_go(opened: Whole | LocalSource | BinaryIO) -> None:

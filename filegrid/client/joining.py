@@ -34,7 +34,7 @@ async def invite(
         lasts_ms=round(lasts_seconds * 1000),
         public_key=to_point(key.public_key()),
     )
-    session = client.access.session
+    session = client.context.session
     invited = await session.call(request, wire.Invited)
     if not invited.certificate:
         if authority is None:
@@ -65,7 +65,7 @@ async def enroll(
     :param address: where others reach the node; of a head, which gets a vote once it runs there.
     """
     request = wire.Enroll(public_key=to_point(public), address=str(address or ""))
-    return await client.access.session.call(request, wire.Enrolled)
+    return await client.context.session.call(request, wire.Enrolled)
 
 
 async def revoke(

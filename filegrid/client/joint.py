@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from filegrid.client.access import Access
 from filegrid.client.conditions import knows, version_wanted
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.ingest import Ingest, look_up, open_content
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.stat import Stat
@@ -45,7 +45,7 @@ class Joint:
     :ivar attributes: type and metadata, instead of those of its only source.
     """
 
-    access: Access
+    context: Context
     path: str
     overwrite: bool
     replication: int | None = None
@@ -54,7 +54,7 @@ class Joint:
 
     async def copy(self, source: str, if_version: int | None = None) -> Stat:
         """:param if_version: that the source must have."""
-        session = self.access.session
+        session = self.context.session
         wanted = await version_wanted(session, if_version, source)
         if await knows(session, Level.RIGHTS):
             return await self._share([CopyFile.Source(path=source, if_version=wanted)])
@@ -73,14 +73,14 @@ class Joint:
         for start in range(0, len(sources), LOOKS_IN_FLIGHT):
             some = sources[start : start + LOOKS_IN_FLIGHT]
             stats += await gather(map(self._known, some))
-        opened = await self.access.session.opened()
+        opened = await self.context.session.opened()
         least_bytes = min(LEAST_CHUNK_BYTES, opened.chunk_bytes)
         count, chunk_bytes = shareable(stats, least_bytes)
         rest = stats[count:]
         if (
             not count
             or sum(one.size for one in rest) > MAX_ADDED_CHUNKS * chunk_bytes
-            or not await knows(self.access.session, Level.RIGHTS)
+            or not await knows(self.context.session, Level.RIGHTS)
         ):
             return await self._write(stats)
         shared = [CopyFile.Source(path=one.path, if_version=one.version) for one in stats[:count]]
@@ -88,14 +88,14 @@ class Joint:
             return await self._share(shared)
         await self._ingest().refuse_early()
         upload = Upload(
-            self.access,
+            self.context,
             opened,
             self.path,
             replication=self.replication,
             chunk_bytes=chunk_bytes,
             first_index=sum(one.chunk_count for one in stats[:count]),
         )
-        writer = StreamUpload(self.access, upload, replace=self.overwrite)
+        writer = StreamUpload(self.context, upload, replace=self.overwrite)
         try:
             await self._pour(rest, writer)
             request = CopyFile(content_id=upload.content_id, sources=shared)
@@ -113,15 +113,15 @@ class Joint:
         return await self._look_at(source if isinstance(source, str) else source.path)
 
     async def _look_at(self, path: str) -> Stat:
-        stat = await look_up(self.access, path)
+        stat = await look_up(self.context, path)
         if stat.kind == "link":
-            stat = (await open_content(self.access, path))[0].stat
+            stat = (await open_content(self.context, path))[0].stat
         if stat.is_folder:
             raise IsAFolder("this is a folder", path)
         return stat
 
     async def _share(self, sources: Sequence[CopyFile.Source]) -> Stat:
-        session = await self.access.session.opened()
+        session = await self.context.session.opened()
         request = CopyFile(content_id=session.begin_upload(), sources=sources)
         try:
             return await self._publish(request, session)
@@ -129,17 +129,17 @@ class Joint:
             session.end_upload(request.content_id)
 
     async def _publish(self, request: CopyFile, session: OpenedSession) -> Stat:
-        wanted = await version_wanted(self.access.session, self.if_version, self.path)
+        wanted = await version_wanted(self.context.session, self.if_version, self.path)
         request.target, request.replace = self.path, self.overwrite
         request.if_target_version = wanted
         request.replication = self.replication or 0
         if self.attributes is not None:
             request.attributes.CopyFrom(self.attributes)
-        return Stat.from_wire(await self.access.session.change(request, Node, session))
+        return Stat.from_wire(await self.context.session.change(request, Node, session))
 
     def _ingest(self) -> Ingest:
         return Ingest(
-            access=self.access,
+            context=self.context,
             path=self.path,
             replication=self.replication,
             overwrite=self.overwrite,
@@ -158,7 +158,7 @@ class Joint:
 
     async def _pour(self, stats: Sequence[Stat], writer: StreamUpload) -> None:
         for stat in stats:
-            reader = Content(self.access, stat).reader()
+            reader = Content(self.context, stat).reader()
             try:
                 while piece := await reader.next():
                     await writer.write(piece)

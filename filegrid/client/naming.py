@@ -6,9 +6,9 @@ from collections.abc import AsyncGenerator, AsyncIterator
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.access import Access
 from filegrid.client.conditions import version_wanted
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.ingest import look_up
 from filegrid.client.paths import AnyPath, findable, normal, text_of
 from filegrid.client.stat import KeyPage, Stat, Trashed
@@ -25,11 +25,11 @@ LIST_PAGE = 1000
 class Names:
     """The part of :class:`.grid.GridClient` that moves no bytes."""
 
-    access: Access
+    context: Context
 
     async def stat(self, path: AnyPath) -> Stat:
         """:raises NoSuchPath: where nothing has this path."""
-        return await look_up(self.access, findable(path))
+        return await look_up(self.context, findable(path))
 
     async def listdir(self, path: AnyPath = "/") -> AsyncGenerator[Stat, None]:
         """What is in a folder, in the byte order of the names.
@@ -51,7 +51,7 @@ class Names:
     async def list_page(self, path: AnyPath, after: str = "") -> tuple[list[Stat], str | None]:
         """A page of :meth:`listdir`: names greater than `after`, and where the next page begins."""
         request = head_pb2.List(path=findable(path), after=after, limit=LIST_PAGE)
-        listing = await self.access.session.call(request, head_pb2.Listing)
+        listing = await self.context.session.call(request, head_pb2.Listing)
         page = [Stat.from_wire(node) for node in listing.nodes]
         return page, page[-1].name if listing.more and page else None
 
@@ -62,11 +62,11 @@ class Names:
         request = head_pb2.List(
             path=findable(path), after=after, with_chunks=True, knows_parts=True, takes_data=True
         )
-        listing = await self.access.session.call(request, head_pb2.Listing)
+        listing = await self.context.session.call(request, head_pb2.Listing)
         contents = []
         for node, page in zip(listing.nodes, listing.pages, strict=True):
             known = page if page.chunks else None
-            contents.append(Content(self.access, Stat.from_wire(node), known))
+            contents.append(Content(self.context, Stat.from_wire(node), known))
         return contents, contents[-1].stat.name if listing.more and contents else None
 
     async def list_keys(
@@ -100,7 +100,7 @@ class Names:
             limit=limit,
             folders_with=folders_with,
         )
-        page = await self.access.session.call(request, head_pb2.Keys)
+        page = await self.context.session.call(request, head_pb2.Keys)
         keys = [Stat.from_wire(node) for node in page.nodes]
         return KeyPage(keys=keys, groups=[*page.groups], after=page.after or None)
 
@@ -121,7 +121,7 @@ class Names:
         :param parents: make those above it too, and be content where it exists.
         """
         request = values_pb2.MakeFolder(path=normal(path), parents=parents)
-        return Stat.from_wire(await self.access.session.change(request, values_pb2.Node))
+        return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
 
     async def rename(
         self,
@@ -139,7 +139,7 @@ class Names:
         :raises AlreadyExists: where `target` exists and `overwrite` is false.
         :raises VersionConflict: where one of them has another version by now.
         """
-        session, source, target = self.access.session, normal(source), normal(target)
+        session, source, target = self.context.session, normal(source), normal(target)
         request = values_pb2.Rename(
             source=source,
             target=target,
@@ -165,7 +165,7 @@ class Names:
             folder does not change with what is in it.
         :raises VersionConflict: where it has another by now.
         """
-        session, path = self.access.session, normal(path)
+        session, path = self.context.session, normal(path)
         wanted = await version_wanted(session, if_version, path)
         request = values_pb2.Remove(path=path, recursive=recursive, now=now, if_version=wanted)
         await session.change(request, Done)
@@ -181,7 +181,7 @@ class Names:
         :param follow: wait for more; otherwise it ends with what has come to pass so far.
         :raises HistoryGone: in its course, where not all since then is kept any more.
         """
-        return Watch(self.access.session, findable(path), since, follow=follow)
+        return Watch(self.context.session, findable(path), since, follow=follow)
 
     async def history(self, path: AnyPath = "", who: str = "") -> AsyncGenerator[Change, None]:
         """Who changed what, the oldest first, as far as it is kept; also what was done to the grid
@@ -195,7 +195,7 @@ class Names:
         )
         more = True
         while more:
-            page = await self.access.session.call(request, History)
+            page = await self.context.session.call(request, History)
             for change in page.changes:
                 yield Change.from_wire(change)
             request.after, more = page.after, page.more
@@ -207,7 +207,7 @@ class Names:
         after, more = 0, True
         while more:
             request = head_pb2.ListTrash(after=after)
-            page = await self.access.session.call(request, head_pb2.TrashListing)
+            page = await self.context.session.call(request, head_pb2.TrashListing)
             for entry in page.entries:
                 after = entry.trash_id
                 yield Trashed.from_wire(entry)
@@ -222,9 +222,9 @@ class Names:
         """
         path = normal(target) if target else ""
         request = values_pb2.RestoreTrash(trash_id=trash_id, target=path)
-        return Stat.from_wire(await self.access.session.change(request, values_pb2.Node))
+        return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
 
     async def empty_trash(self, *trash_ids: int) -> None:
         """Take apart for good what is in the trash: these, or all; for operators."""
         request = values_pb2.EmptyTrash(trash_ids=trash_ids)
-        await self.access.session.change(request, Done)
+        await self.context.session.change(request, Done)

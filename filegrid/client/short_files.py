@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from filegrid.client.access import Access
 from filegrid.client.bundles import MAX_CHANGES
+from filegrid.client.context import Context
 from filegrid.client.opened_session import OpenedSession
 from filegrid.errors import Busy, GridError, NotInline
 from filegrid.model import digests_of
@@ -22,7 +22,7 @@ arrive while its sender waits."""
 
 
 async def publish_along(
-    access: Access, session: OpenedSession, request: Publish, data: bytes
+    context: Context, session: OpenedSession, request: Publish, data: bytes
 ) -> Node | None:
     """Publish a file with these, its whole contents.
 
@@ -31,11 +31,11 @@ async def publish_along(
     """
     _fill(session, request, data)
     try:
-        return await access.session.change(request, Node, session, gives_way=bool(data))
+        return await context.session.change(request, Node, session, gives_way=bool(data))
     except (Busy, NotInline) as error:
         if isinstance(error, Busy) and not data:  # nor would the long way be open
             raise
-        _learn(access, session, request, error)
+        _learn(context, session, request, error)
         return None
 
 
@@ -44,12 +44,12 @@ def _fill(session: OpenedSession, request: Publish, data: bytes) -> None:
     _, request.digest = digests_of(data, among_many=session.uploads > 1)
 
 
-def _learn(access: Access, session: OpenedSession, request: Publish, said: object) -> None:
+def _learn(context: Context, session: OpenedSession, request: Publish, said: object) -> None:
     """What a head has against contents holds for others as well: each would be refused once more.
 
     :param said: what came of the request.
     """
-    now = access.runtime.clock.seconds()
+    now = context.runtime.clock.seconds()
     if isinstance(said, NotInline):
         session.refused_inline(request.path, request.replication, now)
     elif isinstance(said, Busy):
@@ -63,7 +63,7 @@ class Short(NamedTuple):
 
 
 async def publish_short(
-    access: Access, files: Sequence[Short], *, replication: int | None, replace: bool
+    context: Context, files: Sequence[Short], *, replication: int | None, replace: bool
 ) -> list[Node | GridError | None]:
     """Make these files, at most as many as :func:`together` gives.
 
@@ -71,7 +71,7 @@ async def publish_short(
     :returns: for each what it is now, or why it could not be made; None where its contents have to
         go to chunk servers first.
     """
-    session, now = await access.session.opened(), access.runtime.clock.seconds()
+    session, now = await context.session.opened(), context.runtime.clock.seconds()
     if not all(session.takes_inline(len(one.data), now, one.path, replication) for one in files):
         return [None] * len(files)
     requests = [
@@ -89,12 +89,12 @@ async def publish_short(
     for request, one in zip(requests, files, strict=True):
         _fill(session, request, one.data)
     try:
-        outcomes = await access.session.change_together(requests, Node, session)
+        outcomes = await context.session.change_together(requests, Node, session)
     finally:
         for request in requests:
             session.end_upload(request.content_id)
     for request, outcome in zip(requests, outcomes, strict=True):
-        _learn(access, session, request, outcome)
+        _learn(context, session, request, outcome)
     return [None if isinstance(one, (Busy, NotInline)) else one for one in outcomes]
 
 

@@ -8,26 +8,28 @@ are; and the placements that parcels take in turn are asked for ahead.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
+from typing import TypeAlias
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import Deferred
 
-from filegrid.client.allocation import Allocator, Rule
+from filegrid.client.allocation import Allocator, Placement, Rule
+from filegrid.client.attempt import Attempt
 from filegrid.client.batching import Asked, Batches
-from filegrid.client.context import MAX_TICKETS, Context
 from filegrid.client.delivery import Delivery
 from filegrid.client.opened_session import OpenedSession
-from filegrid.client.patience import Patience, in_vain
+from filegrid.client.session import Session
 from filegrid.client.turns import Turns
 from filegrid.errors import (
-    Cancelled,
     GridError,
     NotPermitted,
     TicketRefused,
     Unavailable,
 )
 from filegrid.hashing import ChunkHasher
-from filegrid.model import Address, Chunk, ChunkId
+from filegrid.model import Address, Chunk, ChunkId, Digest
+from filegrid.net.dial import DataPool
 from filegrid.net.parcels import fitting, store_together
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -49,31 +51,47 @@ SILENCE_SECONDS = 8.0
 """A server that does not answer for so long has failed."""
 
 
+_ReportFailure: TypeAlias = Callable[[str, GridError], None]
+
+
 class SmallWrites:
     """The small chunks of one client."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, placement: Placement, pool: DataPool, report: _ReportFailure) -> None:
+        self._placement = placement
+        self._pool = pool
+        self._report = report
         self._folders: dict[tuple[int, int, str], _Folder] = {}
         self._lanes: dict[tuple[int, Rule], _Lane] = {}
         self._tasks = Tasks("storing small chunks")
         self._closed = False
 
-    async def store(
+    async def sender(
         self, session: OpenedSession, replication: int, origin: wire.ChunkOrigin, data: Bytes
-    ) -> Chunk:
-        """Write a chunk; return once it is durable on enough servers (R16).
+    ) -> Callable[[], Awaitable[Attempt]]:
+        """Return a function that makes one attempt to store the chunk, in the next batch.
 
-        :param replication: 0 for what the policy of its folder says.
-        :raises Unavailable: when no try succeeded while the patience lasted.
-        :raises NoSpace: when the grid has no room for it.
+        :param replication: 0 to follow the policy of the chunk's folder.
+        :raises NoSpace: if no server has space for the chunk.
         """
         if self._closed:
             raise Unavailable("this client is closed", advice="connect again")
         rule = await self._rule(session, replication, origin.path, len(data))
-        small = _Small(origin, data, self._context.session.patience())
+        hasher = ChunkHasher()
+        hasher.update(data)
+        return partial(self._send, session, rule, origin, data, hasher.digest())
+
+    def _send(
+        self,
+        session: OpenedSession,
+        rule: Rule,
+        origin: wire.ChunkOrigin,
+        data: Bytes,
+        digest: Digest,
+    ) -> Deferred[Attempt]:
+        small = _Small(origin, data, digest)
         self._lane(session, rule).small_writes.add(small)
-        return await small.answer
+        return small.answer
 
     async def _rule(self, session: OpenedSession, replication: int, path: str, length: int) -> Rule:
         """What placements for the folder of this file follow: policies may be changed.
@@ -86,13 +104,13 @@ class SmallWrites:
             if len(self._folders) >= MAX_FOLDERS:
                 self._folders.clear()
             folder = self._folders[key] = _Folder()
-        clock = self._context.runtime.clock
+        clock = self._placement.session.runtime.clock
         if (rule := folder.rule(clock.seconds())) is not None:
             return rule
         async with folder.asking:
             if (rule := folder.rule(clock.seconds())) is not None:
                 return rule
-            allocator = Allocator(self._context, session, replication, path)
+            allocator = Allocator(self._placement, session, replication, path)
             placements, rule = await allocator.find(PLACEMENTS_AHEAD, length)
             folder.answered(rule, clock.seconds())
             self._lane(session, rule).place(placements)
@@ -103,8 +121,9 @@ class SmallWrites:
         if lane is None:
             for idle in [key for key, lane in self._lanes.items() if lane.small_writes.idle]:
                 del self._lanes[idle]  # of sessions that ended, as a rule
-            allocator = Allocator(self._context, session, rule.replication, "", rule.spread)
-            lane = self._lanes[session.id, rule] = _Lane(self._context, allocator, self._tasks)
+            allocator = Allocator(self._placement, session, rule.replication, "", rule.spread)
+            lane = _Lane(self._placement.session, self._pool, self._report, allocator, self._tasks)
+            self._lanes[session.id, rule] = lane
             if self._closed:
                 lane.small_writes.close()
         return lane
@@ -132,18 +151,14 @@ class _Folder:
         self._rule, self._answered_at = rule, now
 
 
-class _Small(Asked[Chunk]):
-    """A chunk to be stored."""
+class _Small(Asked[Attempt]):
+    """A chunk that waits for its batch."""
 
-    def __init__(self, origin: wire.ChunkOrigin, data: Bytes, patience: Patience) -> None:
+    def __init__(self, origin: wire.ChunkOrigin, data: Bytes, digest: Digest) -> None:
         super().__init__()
-        hasher = ChunkHasher()
-        hasher.update(data)
         self.origin = origin
         self.data = data
-        self.digest = hasher.digest()
-        self.patience = patience
-        self.refusals = 0  # of tickets
+        self.digest = digest
 
 
 def _count(waiting: Sequence[_Small]) -> int:
@@ -153,11 +168,18 @@ def _count(waiting: Sequence[_Small]) -> int:
 class _Lane:
     """The small chunks of one session whose placements follow the same rule."""
 
-    def __init__(self, context: Context, allocator: Allocator, tasks: Tasks) -> None:
-        self._clock = context.runtime.clock
-        self._pool = context.pool
-        self._report = context.report
-        self._silence_seconds = context.at_most(SILENCE_SECONDS)
+    def __init__(
+        self,
+        session: Session,
+        pool: DataPool,
+        report: _ReportFailure,
+        allocator: Allocator,
+        tasks: Tasks,
+    ) -> None:
+        self._clock = session.runtime.clock
+        self._pool = pool
+        self._report = report
+        self._silence_seconds = min(SILENCE_SECONDS, session.timeout_seconds)
         self._allocator = allocator
         self._tasks = tasks
         self._placements: deque[Sequence[head_pb2.Target]] = deque()
@@ -220,12 +242,12 @@ class _Lane:
         if failures:
             self._allocator.avoid([server for server in failures if server not in refused])
             self._placements.clear()
-        why = next(iter(refused.values()), None) or _too_few(failures)
+        refusal = next(iter(refused.values()), None)
+        wait_seconds = max((one.retry_after_seconds for one in failures.values()), default=0.0)
+        required = self._allocator.least_replicas
         for chunk, small in zip(chunks, small_batch, strict=True):
-            if stored[chunk.id] >= self._allocator.least_replicas:
-                small.done(chunk)
-            else:
-                self._tasks.begin(self._again(small, why))
+            replicas = stored[chunk.id]
+            small.done(Attempt(chunk, replicas, required, failures, refusal, (), wait_seconds))
 
     async def _send(
         self, target: head_pb2.Target, request: wire.StoreChunks, body: memoryview
@@ -241,24 +263,6 @@ class _Lane:
         except GridError as error:
             self._report(server, error)
 
-    async def _again(self, small: _Small, error: GridError) -> None:
-        if isinstance(error, TicketRefused):
-            small.refusals += 1
-            if small.refusals >= MAX_TICKETS:
-                small.fail(error)
-            else:
-                self.small_writes.add(small)  # the next placement brings another ticket
-            return
-        try:
-            goes_on = await small.patience.pause(error.retry_after_seconds)
-        except CancelledError:
-            small.fail(Cancelled("this client was closed"))
-            raise
-        if goes_on:
-            self.small_writes.add(small)
-        else:
-            small.fail(in_vain(error))
-
     async def _targets(self, small_batch: Sequence[_Small]) -> Sequence[head_pb2.Target]:
         now = self._clock.seconds()
         if not self._placements or now - self._placed_at > PLACEMENT_SECONDS:
@@ -268,9 +272,3 @@ class _Lane:
             self.place(placements)
         self._placements.rotate(-1)
         return self._placements[0]
-
-
-def _too_few(failures: dict[str, GridError]) -> Unavailable:
-    why = "; ".join(f"{server}: {error.what}" for server, error in failures.items())
-    waits = max((error.retry_after_seconds for error in failures.values()), default=0.0)
-    return Unavailable(f"too few chunk servers stored the chunk ({why})", retry_after_seconds=waits)

@@ -29,7 +29,7 @@ async def weigh(client: GridClient, path: str, depth: int) -> AsyncIterator[Weig
     after, more = "", True
     while more:
         request = wire.List(path=findable(path), after=after, with_totals=True)
-        page = await client.access.session.call(request, wire.Listing)
+        page = await client.context.session.call(request, wire.Listing)
         for number, node in enumerate(page.nodes):
             entry = Stat.from_wire(node)
             if entry.is_folder and depth > 1:
@@ -48,7 +48,7 @@ async def weigh(client: GridClient, path: str, depth: int) -> AsyncIterator[Weig
 async def space(client: GridClient) -> dict[str, Any]:
     """As `filegrid df --json` prints it."""
     request = wire.GetStatus(with_removed=True)
-    status = await client.access.session.call(request, wire.Status)
+    status = await client.context.session.call(request, wire.Status)
     trash = [entry async for entry in client.list_trash()]
     document = status_document(status)
     servers = [

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from filegrid.client.access import Access
 from filegrid.client.chunk_reader import ChunkReader
+from filegrid.client.context import Context
 from filegrid.client.manifest import MadeWhole, Manifest, Placed
 
 
@@ -15,9 +15,9 @@ class Span:
     """
 
     def __init__(
-        self, access: Access, manifest: Manifest, path: str, index: int, start: int, end: int
+        self, context: Context, manifest: Manifest, path: str, index: int, start: int, end: int
     ) -> None:
-        self._access = access
+        self._context = context
         self._manifest = manifest
         self._path = path
         self._index = index
@@ -50,7 +50,7 @@ class Span:
             self._reader.close()
 
     def _read(self, placed: Placed) -> ChunkReader:
-        place = (self._access, self._manifest, self._path, self._index)
+        place = (self._context, self._manifest, self._path, self._index)
         for part, end in placed.ranges():
             if self._at < end:
                 start, stop = self._at - part.start, min(self._end, end) - part.start

@@ -9,8 +9,8 @@ from typing import Any
 
 from twisted.internet.task import deferLater
 
-from filegrid.client.access import Access
 from filegrid.client.backup import BackedUp, back_up
+from filegrid.client.context import Context
 from filegrid.client.forecast import forecast
 from filegrid.client.grants import Grant, list_grants, right_of, set_grant
 from filegrid.client.paths import AnyPath, findable, normal
@@ -29,7 +29,7 @@ LEADERLESS_SECONDS = 0.1
 class Supervision:
     """The part of :class:`.grid.GridClient` that looks after the grid."""
 
-    access: Access
+    context: Context
 
     # Policies and quotas
 
@@ -43,7 +43,7 @@ class Supervision:
         request = values_pb2.SetPolicy(path=normal(path), unset=unset)
         for name, value in values.items():
             setattr(request, name, value)
-        await self.access.session.change(request, Done)
+        await self.context.session.change(request, Done)
 
     async def policies(self) -> list[FolderPolicy]:
         """The folders that say something, with what they hold."""
@@ -51,7 +51,7 @@ class Supervision:
         after, more = 0, True
         while more:
             request = head_pb2.ListPolicies(after=after)
-            page = await self.access.session.call(request, head_pb2.Policies)
+            page = await self.context.session.call(request, head_pb2.Policies)
             for one in page.policies:
                 after = one.folder
                 if one.path:  # else it is in the trash
@@ -70,19 +70,19 @@ class Supervision:
             ``change`` or ``manage`` (grant rights to others); each includes those before it.
         :raises NotPermitted: where the caller may not manage the folder.
         """
-        await set_grant(self.access.session, who, right_of(level), normal(path))
+        await set_grant(self.context.session, who, right_of(level), normal(path))
 
     async def revoke_grant(self, who: str, path: AnyPath) -> None:
         """Take away what was granted to somebody at this folder.
 
         :raises NoSuchPath: where that is nothing.
         """
-        await set_grant(self.access.session, who, Right.NONE, normal(path))
+        await set_grant(self.context.session, who, Right.NONE, normal(path))
 
     async def grants(self, path: AnyPath = "/") -> list[Grant]:
         """The grants that hold at a path or below it: the caller's own, and where he may manage a
         folder those of others."""
-        return await list_grants(self.access.session, findable(path))
+        return await list_grants(self.context.session, findable(path))
 
     # Links for people without an account
 
@@ -98,25 +98,25 @@ class Supervision:
         :returns: with :attr:`.Share.link`, which is told this once.
         :raises NotPermitted: where the caller may not manage the folder.
         """
-        session = self.access.session
+        session = self.context.session
         return await share(session, normal(path), lasts_seconds=expires_seconds, upload=upload)
 
     async def shares(self) -> list[Share]:
         """The links that the caller made, or can end, and that have not ended."""
-        return await list_shares(self.access.session)
+        return await list_shares(self.context.session)
 
     async def remove_share(self, share_id: str) -> None:
         """Let a link open nothing any more, by its :attr:`.Share.id`.
 
         :raises NoSuchPath: where there is none that the caller may end.
         """
-        await remove_share(self.access.session, share_id)
+        await remove_share(self.context.session, share_id)
 
     # The grid
 
     async def status(self) -> dict[str, Any]:
         """The state of the grid, as `filegrid status --json` prints it."""
-        session = self.access.session
+        session = self.context.session
         found = await session.call(head_pb2.GetStatus(), head_pb2.Status)
         for _ in range(LEADERLESS_TRIES):
             if found.leader:
@@ -129,7 +129,7 @@ class Supervision:
 
     async def events(self) -> dict[str, Any]:
         """What came to pass, the oldest first, as `filegrid events --json` prints it."""
-        found = await self.access.session.call(health_pb2.GetEvents(), health_pb2.Events)
+        found = await self.context.session.call(health_pb2.GetEvents(), health_pb2.Events)
         return {
             "events": [event_document(event) for event in found.events],
             "incomplete": found.incomplete,
@@ -141,7 +141,7 @@ class Supervision:
         :raises InvalidRequest: where it cannot be reached, or has no vote.
         :raises NotPermitted: where the certificate is not an operator's.
         """
-        await self.access.session.call(replication_pb2.HandOver(head=head), Done)
+        await self.context.session.call(replication_pb2.HandOver(head=head), Done)
 
     async def add_head(self, name: str, address: str) -> None:
         """Let another head have a vote, once it can be reached and has caught up; for operators.
@@ -149,14 +149,14 @@ class Supervision:
         :param address: HOST:PORT, where it listens.
         :raises InvalidRequest: where there are too many heads.
         """
-        await self.access.session.call(values_pb2.AddHead(name=name, address=address), Done)
+        await self.context.session.call(values_pb2.AddHead(name=name, address=address), Done)
 
     async def remove_head(self, name: str) -> None:
         """Let a head have no vote any more; where it leads, another one does first. For operators.
 
         :raises InvalidRequest: where there is none of this name, or it is the last.
         """
-        await self.access.session.call(values_pb2.RemoveHead(name=name), Done)
+        await self.context.session.call(values_pb2.RemoveHead(name=name), Done)
 
     async def backup(self, target: str | os.PathLike[str]) -> BackedUp:
         """Copy the grid's metadata, as it is at one moment, into a local file; for operators.
@@ -166,7 +166,7 @@ class Supervision:
         :raises NotPermitted: where the certificate is not an operator's, or the file cannot be
             written.
         """
-        return await back_up(self.access, Path(target))
+        return await back_up(self.context, Path(target))
 
     async def discard_unknown(self, *, dry_run: bool = False) -> int:
         """Let go of what is kept although no file names it: what was written before a restore, and
@@ -175,7 +175,7 @@ class Supervision:
         :returns: how many chunks that are.
         """
         request = backup_pb2.DiscardUnknown(dry_run=dry_run)
-        return (await self.access.session.call(request, backup_pb2.UnknownChunks)).count
+        return (await self.context.session.call(request, backup_pb2.UnknownChunks)).count
 
     async def drain(
         self, *targets: str, undo: bool = False, dry_run: bool = False
@@ -189,18 +189,18 @@ class Supervision:
         :raises InvalidRequest: where a target means nobody.
         """
         request = head_pb2.Drain(targets=targets, undo=undo, dry_run=dry_run)
-        answer = await self.access.session.call(request, head_pb2.DrainReports)
+        answer = await self.context.session.call(request, head_pb2.DrainReports)
         return [drain_document(server) for server in answer.servers]
 
     async def balance(self) -> None:
         """Make the chunk servers evenly full now; it goes on by itself, and
         :meth:`status` shows how far it is. For operators."""
-        await self.access.session.call(head_pb2.StartBalance(), Done)
+        await self.context.session.call(head_pb2.StartBalance(), Done)
 
     async def repair_now(self) -> None:
         """Wait for no chunk server that vanished with others, or was stopped in good order; for
         operators."""
-        await self.access.session.call(head_pb2.RepairNow(), Done)
+        await self.context.session.call(head_pb2.RepairNow(), Done)
 
     async def what_if(self, *down: str) -> dict[str, Any]:
         """What would be unreadable, on one replica or unwritable if these chunk servers, or racks
@@ -209,4 +209,4 @@ class Supervision:
 
         :raises InvalidRequest: where one of them means nobody.
         """
-        return await forecast(self.access.session, down)
+        return await forecast(self.context.session, down)

@@ -31,7 +31,7 @@ def _traced(verb: Verb) -> Verb:
     async def request(client: Any, *args: Any, **choices: Any) -> Any:
         if current() is not None:  # it is a part of what somebody asked for
             return await verb(client, *args, **choices)
-        trace = client.access.runtime.tracer.begin()
+        trace = client.context.runtime.tracer.begin()
         enter(trace)  # which holds until it is over
         try:
             return await verb(client, *args, **choices)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
 
-from filegrid.client.access import Access
 from filegrid.client.allocation import Allocator
 from filegrid.client.appending import Base
+from filegrid.client.chunk_writer import ChunkWriter
+from filegrid.client.context import Context
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.payload import Payload, SpooledPayload, flat, hash_payload
-from filegrid.client.pipeline import ChunkWriter
 from filegrid.client.short_files import publish_along
 from filegrid.client.stat import Stat
 from filegrid.client.window import Window
@@ -48,7 +48,7 @@ class Upload:
 
     def __init__(
         self,
-        access: Access,
+        context: Context,
         session: OpenedSession,
         path: str,
         *,
@@ -60,7 +60,7 @@ class Upload:
         first_index: int = 0,
     ) -> None:
         self.chunk_bytes = base.chunk_bytes if base else chunk_bytes or session.chunk_bytes
-        self._access = access
+        self._context = context
         self._session = session
         self._path = path
         self._attributes = attributes
@@ -75,20 +75,20 @@ class Upload:
         self.size = base.size if base else 0
         self._window = Window(CHUNKS_IN_FLIGHT)
         wanted = replication or (base.replication if base else 0)
-        self.allocator = Allocator(access, session, wanted, path)
+        self.allocator = Allocator(context.placement, session, wanted, path)
         self._chunk_count = 0
         origin = chunk_pb2.ChunkOrigin(
             content_id=self.content_id,
             path=path,
             chunk_bytes=self.chunk_bytes,
             replication=self._replication,
-            written_ms=round(access.runtime.wall_seconds() * 1000),
+            written_ms=round(context.runtime.wall_seconds() * 1000),
         )
         if base:
             base.tell(origin)
         self._alone: Payload | None = None  # all of a short file, while it may go with its name
         self._moved = moved or (lambda _: None)
-        self._writer = ChunkWriter(access, self.allocator, origin, self._moved)
+        self._writer = ChunkWriter(context, self.allocator, origin, self._moved)
 
     @property
     def next_bytes(self) -> int:
@@ -123,7 +123,7 @@ class Upload:
     def _may_go_along(self, payload: Payload) -> bool:
         """Whether it is the whole file, and short enough to be published with it."""
         is_all = self._chunk_count == 1 and payload.length == self.size
-        now = self._access.runtime.clock.seconds()
+        now = self._context.runtime.clock.seconds()
         return (
             is_all
             and payload.in_memory
@@ -252,7 +252,7 @@ class Upload:
             first += len(page)
         request.first_index = first
         request.chunks.extend(chunk.to_wire() for chunk in chunks)
-        node = await self._access.session.change(request, values_pb2.Node, self._session)
+        node = await self._context.session.change(request, values_pb2.Node, self._session)
         return Stat.from_wire(node), digests
 
     async def _publish_along(self, request: values_pb2.Publish, payload: Payload) -> Stat | None:
@@ -261,7 +261,7 @@ class Upload:
         along.CopyFrom(request)
         along.continues = self._base is not None and self._base.takes_parts
         data = bytes(payload.read(0, payload.length))
-        node = await publish_along(self._access, self._session, along, data)
+        node = await publish_along(self._context, self._session, along, data)
         if node is None:
             return None
         self._alone = None
@@ -275,7 +275,7 @@ class Upload:
         if self._alone is not None:
             self._alone.release()
         await self._window.cancel()
-        self._access.session.give_up(self._session, self.content_id)
+        self._context.session.give_up(self._session, self.content_id)
 
     async def _stage(self, content_id: bytes, first: int, page: Sequence[Chunk]) -> None:
         request = values_pb2.StageChunks(
@@ -284,7 +284,7 @@ class Upload:
             chunks=[chunk.to_wire() for chunk in page],
         )
         try:
-            await self._access.session.change(request, Done, self._session)
+            await self._context.session.change(request, Done, self._session)
         except OutcomeUnknown as error:
             raise Unavailable(
                 "the manifest could not be written; nothing was published",
@@ -299,7 +299,7 @@ class Upload:
             if origin.index == 0 and self._attributes is not None:
                 origin.attributes.CopyFrom(told_of(self._attributes))
             if index == 0 and self._base is not None and self._base.kept_bytes:
-                run = self._access.runtime.threads.run
+                run = self._context.runtime.threads.run
                 added = await run(hash_payload, payload)
                 origin.MergeFrom(self._base.describe(added))
                 self._whole = Digest(origin.whole.digest)
@@ -317,7 +317,7 @@ class Upload:
         if payload.in_memory:
             payload.release()
         else:
-            self._access.runtime.threads.run(payload.release).addErrback(lambda _: None)
+            self._context.runtime.threads.run(payload.release).addErrback(lambda _: None)
 
 
 class StreamUpload:
@@ -330,7 +330,7 @@ class StreamUpload:
 
     def __init__(
         self,
-        access: Access,
+        context: Context,
         upload: Upload,
         *,
         replace: bool,
@@ -338,7 +338,7 @@ class StreamUpload:
         if_version: int = 0,
         appends: bool = False,
     ) -> None:
-        self._access = access
+        self._context = context
         self._upload = upload
         self._replace = replace
         self._base_version = base_version
@@ -364,13 +364,13 @@ class StreamUpload:
             while at < len(view):
                 if self._payload is not None and self._payload.length == self._upload.next_bytes:
                     await self._flush()  # not before more follows: the last chunk says that it is
-                payload = self._payload or SpooledPayload(self._access.spool)
+                payload = self._payload or SpooledPayload(self._context.spool)
                 self._payload = payload
                 part = view[at : at + self._upload.next_bytes - payload.length]
                 if payload.fits(len(part)):
                     payload.append(part)
                 else:
-                    await self._access.runtime.threads.run(payload.append, part)
+                    await self._context.runtime.threads.run(payload.append, part)
                 at += len(part)
                 part.release()  # a thread keeps what it was given, and the caller wants it back
         self._is_whole = True

@@ -6,9 +6,9 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.internet.defer import DeferredLock
 
-from filegrid.client.access import Access
 from filegrid.client.conditions import knows
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.ingest import look_up, open_content
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.client.watch import Change
@@ -55,7 +55,7 @@ class OpenFile:
         self,
         path: str,
         content: Content | None,
-        access: Access,
+        access: Context,
         ahead: Ahead,
         noted: Callable[[OpenFile, Stat, bool], None],
         room: Callable[[], Awaitable[Room]],

@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from filegrid.client.access import Access
 from filegrid.client.appending import look_at_base
 from filegrid.client.conditions import knows
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.client.revising import look_at_revised
 from filegrid.client.stat import Stat
 from filegrid.client.upload import Upload
@@ -38,7 +38,7 @@ class Publication:
 
     def __init__(
         self,
-        access: Access,
+        access: Context,
         path: str,
         draft: Draft,
         content: Content | None,

@@ -215,7 +215,7 @@ class Tree:
         place = self._place(path)
         await self._leaving.settled(place)
         link = Ingest(
-            access=self._client.access,
+            context=self._client.access,
             path=place,
             replication=None,
             overwrite=False,

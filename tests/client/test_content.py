@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.client import ranges
-from filegrid.client.access import Access
 from filegrid.client.check import inspect_file
 from filegrid.client.content import Content
+from filegrid.client.context import Context
 from filegrid.errors import (
     ContentCollected,
     DiskFailed,
@@ -266,7 +266,7 @@ class Leaving(GridCase):
         data = content(16 * CHUNK)
         self.put("/f", data)
         reported: list[str] = []
-        self.patch(Access, "report", lambda _, server, error: reported.append(server))
+        self.patch(Context, "report", lambda _, server, error: reported.append(server))
         reader = self.run_(self.client.open_read("/f")).chunk_reader(0)
         got = b""
         while pieces := self.run_(reader.batch()):

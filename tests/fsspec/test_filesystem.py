@@ -129,7 +129,7 @@ class Names(FileSystemCase):
         for path, target in (("/a/link", b"f"), ("/a/lost", b"no")):
             attributes = Attributes(link=target)
             ingest = Ingest(
-                access=self.client.access,
+                context=self.client.access,
                 path=path,
                 replication=None,
                 overwrite=False,

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from filegrid.backup import HEADER_BYTES, verify
 from filegrid.client import backup
-from filegrid.client.access import Access
 from filegrid.client.backup import BackedUp
+from filegrid.client.context import Context
 from filegrid.errors import NoSpace, NoSuchPath, NotPermitted, VersionConflict
 from filegrid.head.log import damage
 from filegrid.head.recovery import backups
@@ -97,7 +97,7 @@ class BackingUp(HeadsCase):
         pieces = backup._pieces
         tries: list[int] = []
 
-        async def lost_once(access: Access, number: int) -> AsyncIterator[bytes]:
+        async def lost_once(access: Context, number: int) -> AsyncIterator[bytes]:
             async for data in pieces(access, number):
                 yield data
             if not tries:

@@ -172,7 +172,7 @@ class Joined(CopyCase):
         """What a listing has is taken as well; where it is a link, the file that it leads to."""
         self.put("/f", b"1")
         link = Ingest(
-            access=self.client.access,
+            context=self.client.access,
             path="/link",
             replication=None,
             overwrite=False,

@@ -185,7 +185,7 @@ class Changes(FilesCase):
         replaced."""
         self.put("/file", b"1")
         ingest = Ingest(
-            access=self.client.access,
+            context=self.client.access,
             path="/link",
             replication=None,
             overwrite=False,

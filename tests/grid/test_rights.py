@@ -154,7 +154,7 @@ class Reading(RightsCase):
 
     def link(self, path: str, target: str) -> None:
         ingest = Ingest(
-            access=self.ann.access,
+            context=self.ann.access,
             path=path,
             replication=None,
             overwrite=False,

@@ -9,7 +9,7 @@ from unittest import mock
 from filegrid.chunk import transfers
 from filegrid.chunk.copying import Copying
 from filegrid.chunk.transfers import Transfers
-from filegrid.client.access import Access
+from filegrid.client.context import Context
 from filegrid.client.source import Source
 from filegrid.errors import NotPermitted, Unavailable
 from filegrid.model import BLOCK_BYTES, Role
@@ -90,7 +90,7 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.read("/f"), data)
         self.desk.cut = True
         complaints = mock.Mock()
-        with mock.patch.object(Access, "complain", complaints):
+        with mock.patch.object(Context, "complain", complaints):
             self.assertEqual(self.read("/f"), data)
         complaints.assert_not_called()
         self.assertEqual(self.desk.borrowed, 1)
@@ -110,7 +110,7 @@ class ShortCircuit(ShortCircuitCase):
         access, placed = self.client.access, self.manifest("/f").chunks[0]
         other = next(one for one in placed.replicas if one.server != lender)
         reported: list[str] = []
-        self.patch(Access, "report", lambda _, server, error: reported.append(server))
+        self.patch(Context, "report", lambda _, server, error: reported.append(server))
         local_chunk._file.pread = mock.Mock(side_effect=OSError("it is broken"))  # type: ignore[method-assign]
         source = Source(access, other, local_chunk.chunk, 0, CHUNK)
         self.assertRaises(Unavailable, self.run_, source.next())

@@ -28,7 +28,7 @@ from filegrid.client.delivery import Delivery
 from filegrid.client.heads import Heads
 from filegrid.client.hedging import Hedges
 from filegrid.client.lookups import OPEN_CHUNKS
-from filegrid.client.pipeline import ChunkWriter
+from filegrid.client.pipeline import Pipeline
 from filegrid.client.session import Session
 from filegrid.client.stat import Stat
 from filegrid.datafolder import DataFolder
@@ -330,12 +330,12 @@ def _racks_forgotten(patch: Patch) -> None:
 
 def _only_one_way(patch: Patch) -> None:
     """What one server cannot pass on to the next, the client does not send there itself."""
-    real = ChunkWriter._write
+    real = Pipeline._write
 
-    def write(writer: ChunkWriter, origin: Any, payload: Any, ways: Any, attempts: Any) -> Any:
-        return real(writer, origin, payload, [[one for way in ways for one in way]], attempts)
+    def write(pipeline: Pipeline, ways: Any) -> Any:
+        return real(pipeline, [[one for way in ways for one in way]])
 
-    patch(ChunkWriter, "_write", write)
+    patch(Pipeline, "_write", write)
 
 
 def _believed_alone(patch: Patch) -> None:

@@ -25,12 +25,12 @@ class Dressing:
     """
 
     def __init__(self, client: GridClient, *, keeps: bool) -> None:
-        self._session = client.access.session
+        self._session = client.context.session
         self.keeps = keeps
 
     @classmethod
     async def begin(cls, client: GridClient, report: Report) -> Dressing:
-        keeps = (await client.access.session.opened()).log_level >= Level.ATTRIBUTES
+        keeps = (await client.context.session.opened()).log_level >= Level.ATTRIBUTES
         if not keeps:
             report.noted(NOT_KEPT)
         return cls(client, keeps=keeps)

@@ -48,7 +48,7 @@ async def send_large(
     :param kept: told how many bytes were there already.
     :raises SourceChanged: where it changes meanwhile.
     """
-    run = client.access.runtime.threads.run
+    run = client.context.runtime.threads.run
     source = await claimed(run(LocalSource, path), LocalSource.close)
     large = _Large(client, ingest.like(source.info), source)
     try:
@@ -71,7 +71,7 @@ class _Large:
 
     def __init__(self, client: GridClient, ingest: Ingest, source: LocalSource) -> None:
         self._client = client
-        self._access = client.access
+        self._context = client.context
         self._ingest = ingest
         self._source = source
         self._base: Base | None = None
@@ -108,8 +108,8 @@ class _Large:
 
     async def _goes_on(self, content: Content) -> bool:
         """Whether what an earlier upload left is what this file begins with."""
-        base = await look_at_base(self._access, content, takes_parts=True)
-        size, runtime = content.stat.size, self._access.runtime
+        base = await look_at_base(self._context, content, takes_parts=True)
+        size, runtime = content.stat.size, self._context.runtime
         if size == self._source.size:  # all but the name
             base = replace(base, kept_bytes=size - len(base.digests) * base.chunk_bytes)
             is_same_file = await is_same(runtime, self._source.path, content.stat)
@@ -124,15 +124,15 @@ class _Large:
         """Send what is not there yet. The file has its name then, unless some of it was saved."""
         ingest, source = self._ingest, self._source
         upload = Upload(
-            self._access,
-            await self._access.session.opened(),
+            self._context,
+            await self._context.session.opened(),
             ingest.path,
             replication=ingest.replication,
             base=self._base,
             moved=ingest.moved,
             attributes=ingest.attributes,
         )
-        chunk_bytes, clock = upload.chunk_bytes, self._access.runtime.clock
+        chunk_bytes, clock = upload.chunk_bytes, self._context.runtime.clock
         upload.expect(-(-(source.size - upload.size) // chunk_bytes))
         begun = saved_at = clock.seconds()
         is_more = True
@@ -172,7 +172,7 @@ class _Large:
 
         What was left of earlier states of the file is removed.
         """
-        if not await knows(self._access.session, Level.RIGHTS):
+        if not await knows(self._context.session, Level.RIGHTS):
             return False
         try:
             await self._client.remove(self._part, now=True)

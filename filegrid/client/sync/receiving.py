@@ -86,12 +86,12 @@ async def receive(
 ) -> Synced:
     """As :func:`download_folder`, by these rules."""
     request = List(path=findable(path), limit=1)  # where there is none, that is an error of all
-    listing = await client.access.session.call(request, Listing)
+    listing = await client.context.session.call(request, Listing)
     if rules.delete and listing.in_part:
         what = "you may read only some of its folders, and the others would be deleted here"
         raise NotPermitted(what, path, advice="sync each of them, or leave out --delete")
     top = await client.stat(path)
-    async with Saves(client.access.runtime) as saves:
+    async with Saves(client.context.runtime) as saves:
         receiving = Receiving(client, rules, report, saves)
         receiving.source = top.path
         is_new = await receiving.make_top(target, top)
@@ -111,7 +111,7 @@ async def download_into(
     """Download files, and folders where `recursive`, each under its own name into the local folder
     `target`, which exists; otherwise as :func:`download_folder`."""
     rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
-    async with Saves(client.access.runtime) as saves:
+    async with Saves(client.context.runtime) as saves:
         receiving = Receiving(client, rules, report, saves)
         receiving.sources = paths
         receiving.recursive = recursive

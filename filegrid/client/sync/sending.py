@@ -71,7 +71,7 @@ class Sending(Transfer):
         if not dressing.keeps:  # heads that do not know links
             rules = replace(rules, follow=True, dresses=False)
         sending = cls(client, rules, report, dressing)
-        sending._chunk_bytes = (await client.access.session.opened()).chunk_bytes
+        sending._chunk_bytes = (await client.context.session.opened()).chunk_bytes
         return sending
 
     async def make_top(self, source: Path, path: str) -> bool:
@@ -139,7 +139,7 @@ class Sending(Transfer):
     def _seen(self, folder: Folder, page: Sequence[Stat]) -> list[Stat]:
         seen = [stat for stat in page if not is_hidden(folder, stat, self._rules.excludes)]
         if len(seen) < len(page):
-            left_at = self._client.access.runtime.wall_seconds() - LEFT_SECONDS
+            left_at = self._client.context.runtime.wall_seconds() - LEFT_SECONDS
             self._left += [one for one in page if is_partial(one.name) and one.mtime < left_at]
         return seen
 
@@ -181,8 +181,8 @@ class Sending(Transfer):
 
     async def _goes_along(self, pair: Pair, content: Whole) -> bool:
         """Whether a file may go with its name, as far as is known."""
-        session = await self._client.access.session.opened()
-        now = self._client.access.runtime.clock.seconds()
+        session = await self._client.context.session.opened()
+        now = self._client.context.runtime.clock.seconds()
         return self._dressing.keeps and session.takes_inline(
             len(content.data), now, pair.path, self._rules.replication
         )
@@ -196,7 +196,7 @@ class Sending(Transfer):
         rules = self._rules
         async with self._requests:
             outcomes = await publish_short(
-                self._client.access, wanted, replication=rules.replication, replace=rules.overwrite
+                self._client.context, wanted, replication=rules.replication, replace=rules.overwrite
             )
         unavailable: Unavailable | None = None
         for (pair, content), outcome in zip(files, outcomes, strict=True):
@@ -256,7 +256,7 @@ class Sending(Transfer):
     def _ingest(self, path: str) -> Ingest:
         mark = self._marks.get(path)
         return Ingest(
-            access=self._client.access,
+            context=self._client.context,
             path=path,
             replication=self._rules.replication,
             overwrite=self._rules.overwrite,

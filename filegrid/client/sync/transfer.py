@@ -72,7 +72,7 @@ class Transfer(ABC):
         self.done = Synced()
         self.source = ""
         self._client = client
-        self._run = client.access.runtime.threads.run
+        self._run = client.context.runtime.threads.run
         self._rules = rules
         self._told = report
         self._report = replace(
@@ -232,7 +232,7 @@ class Transfer(ABC):
                 if isinstance(content, GridError):
                     raise content
                 local = pair.local if content is None else content.data
-                if await is_same(self._client.access.runtime, local, pair.stat):
+                if await is_same(self._client.context.runtime, local, pair.stat):
                     await self._keep(pair)
                 elif self._rules.overwrite:
                     others.append(pair)

@@ -56,7 +56,7 @@ async def store(
 
     def ingest(attributes: Attributes) -> Ingest:
         return Ingest(
-            access=client.access,
+            context=client.access,
             path=path,
             replication=None,
             overwrite=overwrite,

@@ -240,7 +240,7 @@ class Objects(S3Case):
         """A symbolic link that was stored in another way is read and copied as what it leads to."""
         self.store("file", b"text")
         link = Ingest(
-            access=self.client.access,
+            context=self.client.access,
             path="/photos/link",
             replication=None,
             overwrite=False,
