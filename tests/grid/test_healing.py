@@ -6,11 +6,15 @@ import errno
 import os
 from collections.abc import Sequence
 from itertools import combinations, cycle
+from unittest import mock
 
 from filegrid.chunk import copying, pace
 from filegrid.config import Repair
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.planning import Copy
+from filegrid.head.servers.redundancy import Redundancy
+from filegrid.head.servers.roster import Roster
+from filegrid.head.servers.scans import Priority
 from filegrid.head.service import Head
 from filegrid.model import Address, Chunk, Role
 from filegrid.net.dial import DataPool
@@ -40,6 +44,45 @@ class HealingCase(GridCase):
     def check(self, files: int) -> None:
         for number in range(files):
             self.assertEqual(self.read(f"/f{number}"), content(CHUNK, number))
+
+
+class DuringFullScan(HealingCase):
+    """Repair of a dead server does not wait for a new leader's scan of all chunks."""
+
+    heads = 3
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.fill(10)
+        self.grid.advance(3)  # followers learn the locations
+        # The scan never gets to any chunk, as if millions of others came first.
+        self.patch(Redundancy, "scan_all", self.endless_scan)
+
+    @staticmethod
+    def endless_scan(scanner: Redundancy) -> None:
+        scanner._scans.add(Priority.FULL, lambda: ([], False))
+
+    def assert_repaired(self, dead: str) -> None:
+        self.assertFalse(self.grid.leading()._redundancy.settled)
+        live = [self.stored_chunks(one) for one in self.grid.chunk_servers if one.name != dead]
+        lost = self.stored_chunks(self.grid.machine(dead))
+        self.assertEqual({sum(chunk in held for held in live) for chunk in lost}, {3})
+
+    def test_dies_after_election(self) -> None:
+        self.grid.leader().kill()
+        self.grid.advance(5)
+        self.kill("chunk-1")
+        self.grid.advance(8)
+        self.assert_repaired("chunk-1")
+
+    def test_dies_with_leader(self) -> None:
+        """The server is declared dead while the new leader still waits for another's report."""
+        self.grid.leader().kill()
+        self.kill("chunk-1")
+        with mock.patch.object(Roster, "accounted", False):
+            self.grid.advance(12)
+        self.grid.advance(3)
+        self.assert_repaired("chunk-1")
 
 
 class Maintenance(HealingCase):

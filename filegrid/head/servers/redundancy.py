@@ -20,6 +20,7 @@ from filegrid.head.servers.deficits import SETTLE_SECONDS, SPREAD_SECONDS, Defic
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.scans import SCAN_PAGE, Pager, Priority, Scans
 from filegrid.head.servers.spread import Spread
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import View
@@ -28,10 +29,6 @@ from filegrid.protocol.wire.values_pb2 import ChunkRef
 
 MAX_HEALED = 1000
 """Chunks that are whole again and that nobody has asked for yet."""
-
-SCAN_PAGE = 64
-"""Chunks looked at in one step: a few milliseconds, and ten times as many where ten processes want
-the core."""
 
 STEPS_PER_LOOK = 32
 LOOK_SECONDS = 0.02
@@ -44,6 +41,9 @@ hear of it two seconds late. One look after that is worth four meanwhile."""
 
 MAX_WHOLE = 2048
 """New chunks that are found to be whole in one look; some milliseconds."""
+
+_ALL = "all"
+"""The key of the full scan."""
 
 
 class _New(NamedTuple):
@@ -113,8 +113,8 @@ class Redundancy:
         self.unknown: set[ChunkId] = set()
         self._due: OrderedDict[ChunkId, None] = OrderedDict()
         self._new: dict[ChunkId, _New] = {}
-        self._scans: deque[Callable[[], bool]] = deque()
-        self._all_wait = False  # for a scan of all that has not begun
+        self._scans = Scans()
+        self._scan_is_next = False
         self._is_told = False
         self._spread = Spread(namespace, liveness, registry)
 
@@ -167,10 +167,16 @@ class Redundancy:
             self.condemned.setdefault(ChunkId(chunk_id), set()).add(name)
 
     def begin(self) -> None:
-        """All servers that are there have told what they hold: judge everything, and first what was
-        amiss when this head led before."""
+        """Check every chunk, now that all live servers have reported their replicas.
+
+        The chunks of dead and draining servers come first. Scans that ran before this point
+        recorded no deficits, and the full scan covers those that are still queued.
+        """
         self._is_told = True
         self._spread.heed_racks()
+        self._scans.clear()
+        for name in sorted(self._dead() | self._registry.leaving):
+            self.scan_server(name)
         self.scan_all()
         self.look()
 
@@ -187,12 +193,13 @@ class Redundancy:
         """What chunks want of it, or can have, has changed."""
         if not self._spread.possible:
             self.touch(list(self.together))
-        elif not self._all_wait:
+        elif not self._scans.is_waiting(Priority.FULL, _ALL):
             self.scan_all()
 
     def scan_server(self, name: str) -> None:
         """The state of a server changed: look at all that it holds."""
-        self._scans.append(self._paged(partial(self._locations.of_server, name)))
+        priority = Priority.DEAD_SERVER if name in self._dead() else Priority.PARTIAL
+        self._scans.add(priority, _pager(partial(self._locations.of_server, name)), name)
 
     def scan_all(self) -> None:
         """Look at every chunk that the namespace names or a server holds, and at all of which
@@ -200,14 +207,11 @@ class Redundancy:
         noted = [*self.deficits, *self.moves, *self.together, *self.surplus, *self.condemned]
         rest = iter([*noted, *self.strays, *self.forgettable, *self.unknown])
 
-        def advance() -> bool:
+        def advance() -> tuple[list[ChunkId], bool]:
             ids = list(islice(rest, SCAN_PAGE))
-            self._due.update(dict.fromkeys(ids))
-            return len(ids) < SCAN_PAGE
+            return ids, len(ids) < SCAN_PAGE
 
         def page(after: bytes) -> tuple[list[ChunkId], ChunkId | None]:
-            if not after:
-                self._all_wait = False
             named = self._namespace.chunk_ids_after(after, SCAN_PAGE)
             held = self._locations.ids_after(after, SCAN_PAGE)
             # Up to where both are known; each chunk comes once.
@@ -215,27 +219,25 @@ class Redundancy:
             ids = dict.fromkeys(one for one in (*named, *held) if last is None or one <= last)
             return list(ids), last
 
-        self._scans.append(advance)
-        self._scans.append(self._paged(page))
-        self._all_wait = True
+        self._scans.add(Priority.PARTIAL, advance)
+        self._scans.add(Priority.FULL, _pager(page), _ALL)
 
     def scan_content(self, content_id: bytes) -> None:
         """A file wants another number of replicas: look at all its chunks, also where it is
         appended to meanwhile: its next version has them too, and the old one goes."""
         first, path = 0, self._namespace.path_of(content_id)
 
-        def advance() -> bool:
+        def advance() -> tuple[list[ChunkId], bool]:
             nonlocal content_id, first
             try:
                 chunks, more = self._namespace.manifest(content_id, first, SCAN_PAGE)
             except ContentCollected:
                 content_id = self._content_at(path)
-                return not content_id
-            self._due.update((one.id, None) for chunk in chunks for one in chunk.stored)
+                return [], not content_id
             first += len(chunks)
-            return not more
+            return [one.id for chunk in chunks for one in chunk.stored], not more
 
-        self._scans.append(advance)
+        self._scans.add(Priority.PARTIAL, advance)
 
     def _content_at(self, path: str) -> bytes:
         """Empty where there is no file."""
@@ -279,25 +281,16 @@ class Redundancy:
 
     def step(self) -> bool:
         """Look at some chunks; returns whether more are due."""
-        if self._scans and len(self._due) < SCAN_PAGE and self._scans[0]():
-            self._scans.popleft()
+        self._scan_is_next = not self._scan_is_next
+        if len(self._due) < SCAN_PAGE:
+            self._due.update(dict.fromkeys(self._scans.next_page()))
+        elif self._scan_is_next and self._scans.has(Priority.DEAD_SERVER):
+            # A returning server can make millions of chunks due. Take turns with that backlog.
+            self._look(self._scans.next_page())
+            return True
         if most := min(SCAN_PAGE, len(self._due)):
             self._look([self._due.popitem(last=False)[0] for _ in range(most)])
         return not self.settled
-
-    def _paged(
-        self, page: Callable[[bytes], tuple[list[ChunkId], ChunkId | None]]
-    ) -> Callable[[], bool]:
-        after = b""
-
-        def advance() -> bool:
-            nonlocal after
-            ids, following = page(after)
-            self._due.update(dict.fromkeys(ids))
-            after = following or b""
-            return following is None
-
-        return advance
 
     def _dead(self) -> set[str]:
         return {name for name in self._liveness if self._liveness.state(name) is State.DEAD}
@@ -427,3 +420,16 @@ class Redundancy:
         self.together.drop(chunk_id)
         if (names := self.condemned.pop(chunk_id, None)) is not None:
             self.healed.append((chunk_id, names))
+
+
+def _pager(page: Callable[[bytes], tuple[list[ChunkId], ChunkId | None]]) -> Pager:
+    """Keep the cursor for a function that returns the ids after a cursor and the next cursor."""
+    after = b""
+
+    def advance() -> tuple[list[ChunkId], bool]:
+        nonlocal after
+        ids, following = page(after)
+        after = following or b""
+        return ids, following is None
+
+    return advance

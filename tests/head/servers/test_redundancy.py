@@ -6,6 +6,7 @@ from filegrid.head.servers.liveness import Liveness
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.scans import SCAN_PAGE
 from tests.head.entries import TRASH_MS, NamespaceTestCase
 
 
@@ -88,3 +89,40 @@ class OneServer(NamespaceTestCase):
         since = [(one, self.redundancy.strays[one].since) for one in self.redundancy.strays]
         self.assertEqual(since, [(ids[1], 0.0), (ids[2], 0.0), (ids[0], 4000.0)])
         self.assertEqual([*self.redundancy.unpublished], ids[1:])
+
+
+class DeadServer(NamespaceTestCase):
+    """The chunks of a dead server are found ahead of other work."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        namespace, locations = self.grid.namespace, Locations()
+        self.others = [self.grid.new_chunk() for _ in range(10 * SCAN_PAGE)]
+        self.lost = self.grid.new_chunk()
+        self.grid.put("/a", *self.others, self.lost, replication=1)
+        locations.add("live", self.others)
+        locations.add("dead", [self.lost])
+        self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=10)
+        self.liveness.joined("live", 6.0)
+        self.liveness.joined("dead", 0.0)
+        self.redundancy = Redundancy(
+            namespace, locations, self.liveness, Registry(namespace), lambda: 6.0
+        )
+        self.redundancy.begin()
+
+    def assert_found_at_once(self) -> None:
+        self.liveness.judge(6.0)
+        self.redundancy.scan_server("dead")
+        for _ in range(2):
+            self.redundancy.step()
+        self.assertEqual([*self.redundancy.deficits], [self.lost.id])
+        self.assertFalse(self.redundancy.settled)
+
+    def test_overtakes_other_scans(self) -> None:
+        self.redundancy.scan_all()
+        self.redundancy.scan_server("live")
+        self.assert_found_at_once()
+
+    def test_overtakes_backlog(self) -> None:
+        self.redundancy.touch(one.id for one in self.others)
+        self.assert_found_at_once()
