@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.simulation.actor import Written
-from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.campaign import PROBE_SECONDS, Campaign
 from filegrid.simulation.checkers.log_order import LogOrder
 from filegrid.simulation.checkers.surplus import READ_BACK_SECONDS, ReadBack
 from filegrid.simulation.promises import Broken
@@ -39,6 +39,30 @@ class Surplus(SynchronousTestCase):
         with self.assertRaisesRegex(Broken, f"went from .*{other.name}"):
             checker.probe()
         campaign.close()
+
+    def test_corrupt_replica_on_dead_server(self) -> None:
+        """A corrupt replica on a dead server does not forbid pruning the replicas that count."""
+        campaign = Campaign(Scenario(faults=(), clients=0), 1)
+        self.addCleanup(campaign.close)
+        campaign.begin()
+        grid, client = campaign.grid, campaign.operators.client
+        campaign.ask(client.mkdir("/d"))
+        campaign.ask(client.set_policy("/d", replication=4))
+        campaign.ask(client.write_bytes("/d/f", bytes(100_000)))
+        campaign.pass_time(PROBE_SECONDS)
+        (chunk,) = [one.chunk for one in named_chunks(grid) if one.chunk.length == 100_000]
+        dead = min(where_stored(grid)[chunk.id])
+        self.assertTrue(grid.machine(dead).rot(chunk, 0))
+        long_ago = campaign.seconds - 2 * READ_BACK_SECONDS
+        campaign.misfortune.damage.damaged_at[dead, chunk.id] = long_ago
+        grid.machine(dead).pause()
+        campaign.pass_time(3 * PROBE_SECONDS)
+        self.assertEqual(len(where_stored(grid)[chunk.id]), 5)
+
+        campaign.ask(client.set_policy("/d", replication=3))
+        campaign.pass_time(2 * PROBE_SECONDS)
+        holders = where_stored(grid)[chunk.id]
+        self.assertEqual((len(holders), dead in holders), (4, True))
 
 
 class TheLog(SynchronousTestCase):

@@ -20,13 +20,18 @@ before it was: reading and removing may each wait for as long as a strike lasts.
 
 
 class ReadBack(Checker):
-    """No replica is removed as surplus unless those that stay can be read (R17)."""
+    """Invariant: removing a surplus replica leaves as many good ones as the file wants (R17).
+
+    A corrupt replica may remain in addition to those. The leader neither counts nor verifies a
+    replica on a dead or draining server.
+    """
 
     promise = "a surplus replica goes only where those that stay are good"
 
     def __init__(self, campaign: Campaign) -> None:
         super().__init__(campaign)
         self._there: dict[ChunkId, set[str]] = {}
+        self._wanted: dict[ChunkId, int] = {}
         self._probed_at = 0.0
 
     def probe(self) -> None:
@@ -35,6 +40,7 @@ class ReadBack(Checker):
             return
         before, self._there = self._there, where_stored(self.campaign.grid)
         before_at, self._probed_at = self._probed_at, self.campaign.seconds
+        wanted_before, self._wanted = self._wanted, {one.chunk.id: one.replication for one in named}
         emptied = {name for name, at in damage.emptied_at.items() if at >= before_at}
         here = {machine.name for machine in self.campaign.grid.chunk_servers}
         for one in named:
@@ -45,18 +51,27 @@ class ReadBack(Checker):
             # Of a server that was drained and switched off nothing was removed as surplus.
             gone = (had - there) & here
             good = {name for name in gone if (name, chunk_id) not in damage.damaged_at}
-            for name in there if good - emptied else ():
-                damaged_at = damage.damaged_at.get((name, chunk_id), math.inf)
-                if damaged_at < self._probed_at - READ_BACK_SECONDS:
-                    self._judge(one.chunk, name, good)
+            pruned = good - emptied
+            if not pruned:
+                continue
+            corrupt = {name for name in there if self._is_long_corrupt(one.chunk, name)}
+            # A replica that a fault destroyed since the last probe may have outlived the removal.
+            kept = (had | there) - pruned - corrupt
+            wanted = min(one.replication, wanted_before.get(chunk_id, one.replication))
+            if corrupt and len(kept) < wanted:
+                raise self.broken(
+                    f"{chunk_id.hex()} went from {sorted(pruned)}, which left {len(kept)} of"
+                    f" {wanted} good replicas and a corrupt one on {sorted(corrupt)}"
+                )
 
-    def _judge(self, chunk: Chunk, name: str, gone: set[str]) -> None:
+    def _is_long_corrupt(self, chunk: Chunk, name: str) -> bool:
+        """Return whether the replica is corrupt, and was so before any recent verification."""
+        damaged_at = self.campaign.misfortune.damage.damaged_at.get((name, chunk.id), math.inf)
+        if damaged_at >= self._probed_at - READ_BACK_SECONDS:
+            return False
         node = self.campaign.grid.machine(name).node
         if not isinstance(node, ChunkServer):
-            return
+            return False
         (error,) = node._store.verify_many([chunk])  # it may have been replaced by a good one
         # A disk that has gone since says nothing of the replica.
-        if error is not None and not isinstance(error, DiskFailed):
-            raise self.broken(
-                f"{chunk.id.hex()} went from {sorted(gone)}, and {name} keeps it: {error}"
-            )
+        return error is not None and not isinstance(error, DiskFailed)
