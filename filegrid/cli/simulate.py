@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import shlex
-import sys
+import signal
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import asdict, replace
 from functools import partial
 from multiprocessing import get_context
+from multiprocessing.connection import Connection
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -25,6 +27,9 @@ BROKEN = 1
 """The exit code where a promise was broken."""
 
 SECONDS_PER_MINUTE = 60.0
+
+_NOT_REPEATED = ("seeds", "strikes", "jobs", "shrinks", "shrink_seconds", "as_json")
+"""Options that the command for repeating a run replaces or does not need."""
 
 
 class Seeds(click.ParamType):  # type: ignore[type-arg]  # generic only since click 8.3
@@ -91,6 +96,8 @@ def numbers(ctx: click.Context, param: click.Parameter, value: str | None) -> fr
               help="Runs at the same time.  [default: one for each processor]")  # fmt: skip
 @click.option("--shrink/--no-shrink", "shrinks", default=True, show_default=True,
               help="Look for fewer strikes that break the same promise.")  # fmt: skip
+@click.option("--shrink-seconds", type=click.FloatRange(0, 86_400), default=300.0,
+              show_default=True, help="Time limit for shrinking, in real seconds.")  # fmt: skip
 @as_json
 @click.pass_context
 def simulate(
@@ -104,6 +111,7 @@ def simulate(
     strikes: frozenset[int] | None,
     jobs: int,
     shrinks: bool,
+    shrink_seconds: float,
     as_json: bool,
     **sizes: Any,
 ) -> None:
@@ -139,15 +147,17 @@ def simulate(
                 break
     broken = next((one for one in results if not one.ok), None)
     few = sorted(strikes) if strikes is not None else None
+    if broken is not None and not as_json:
+        click.echo("\n".join(broken.told))
+        click.echo(f"broken: {broken.promise}\n{broken.detail}")
     if broken is not None and shrinks:
-        few = shrunk(scenario, broken)
+        few = shrunk(scenario, broken, shrink_seconds)
     again = repeat_line(ctx, broken.seed, few) if broken is not None else ""
     if as_json:
         print_json({"runs": [asdict(one) for one in results], "repeat": again or None,
                     "ok": broken is None})  # fmt: skip
     elif broken is not None:
-        click.echo("\n".join(broken.told))
-        click.echo(f"broken: {broken.promise}\n{broken.detail}\nrepeat it with: {again}")
+        click.echo(f"repeat it with: {again}")
     if broken is not None:
         ctx.exit(BROKEN)
 
@@ -172,21 +182,67 @@ def run(scenario: Scenario, seed: int) -> Result:
     return Campaign(scenario, seed).run()
 
 
-def shrunk(scenario: Scenario, broken: Result) -> list[int]:
-    """The numbers of few strikes that break the same promise."""
+def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int] | None:
+    """Search for a small set of faults that breaks the same invariant, and show progress.
+
+    The time limit and Ctrl-C both end the search with the best result so far.
+
+    :returns: the numbers of the faults, or None if the run needs all that its seed draws.
+    """
     from filegrid.simulation.scenario import strike_numbers
     from filegrid.simulation.shrinking import shrink
 
-    def fails(numbers: Sequence[int]) -> bool:
-        if sys.stderr.isatty():
-            click.echo(f"\rshrinking: {len(numbers)} strikes ", nl=False, err=True)
-        again = replace(scenario, strikes=frozenset(numbers))
-        return run(again, broken.seed).promise == broken.promise
+    best = strike_numbers(scenario, broken.seed)
+    is_subset = scenario.strikes is not None or not best
+    deadline = time.monotonic() + limit_seconds
 
-    few = shrink(strike_numbers(scenario, broken.seed), fails)
-    if sys.stderr.isatty():
-        note("")
-    return few
+    def fails(numbers: Sequence[int]) -> bool:
+        nonlocal best, is_subset
+        seconds_left = deadline - time.monotonic()
+        if seconds_left <= 0:
+            raise TimeoutError
+        note(f"shrinking: trying {len(numbers)} of {len(best)} faults, {seconds_left:.0f} s left")
+        trial = replace(scenario, strikes=frozenset(numbers))
+        if broken_promise(trial, broken.seed, seconds_left) != broken.promise:
+            return False
+        best, is_subset = list(numbers), True
+        return True
+
+    try:
+        shrink(best, fails)
+    except TimeoutError:
+        note(f"shrinking stopped after {limit_seconds:g} s; raise --shrink-seconds to go further")
+    except KeyboardInterrupt:
+        note("shrinking was interrupted")
+    return best if is_subset else None
+
+
+def broken_promise(scenario: Scenario, seed: int, timeout_seconds: float) -> str:
+    """Run a seed in a child process, which can be stopped midway and frees all memory on exit.
+
+    :returns: the invariant that the run broke; empty if there is none or the child crashed.
+    :raises TimeoutError: if the run takes longer than `timeout_seconds`.
+    """
+    context = get_context("fork")
+    reader, writer = context.Pipe(duplex=False)
+    child = context.Process(target=_send_promise, args=(scenario, seed, writer), daemon=True)
+    with reader:
+        with writer:
+            child.start()
+        try:
+            if not reader.poll(timeout_seconds):
+                raise TimeoutError
+            return str(reader.recv())
+        except EOFError:
+            return ""
+        finally:
+            child.kill()
+            child.join()
+
+
+def _send_promise(scenario: Scenario, seed: int, writer: Connection) -> None:
+    signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
+    writer.send(run(scenario, seed).promise)
 
 
 def result_line(scenario: Scenario, result: Result) -> str:
@@ -207,12 +263,12 @@ def repeat_line(ctx: click.Context, seed: int, strikes: Sequence[int] | None) ->
     words = ["filegrid", "simulate", "--seed", str(seed)]
     for param in ctx.command.params:
         name = str(param.name)
-        if name in ("seeds", "strikes", "jobs", "shrinks", "as_json") or not _is_given(ctx, name):
+        if name in _NOT_REPEATED or not _is_given(ctx, name):
             continue
         words.append(param.opts[0])
         value = ctx.params[name]
         if value is not True:
-            words.append(",".join(value) if isinstance(value, tuple) else f"{value:g}")
+            words.append(",".join(value) if isinstance(value, tuple) else f"{value:.15g}")
     if strikes is not None:
         words += ["--only", ",".join(map(str, strikes))]
     return shlex.join(words)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import multiprocessing
 import shlex
+import time
 
 from click.testing import CliRunner, Result
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.inventory import Inventory
+from filegrid.cli import simulate
 from filegrid.cli.commands import cli
 from filegrid.simulation import campaign
 
@@ -42,6 +45,24 @@ class Simulate(SynchronousTestCase):
         self.assertFalse(document["ok"])
         self.assertEqual(document["runs"][0]["seed"], 3)
         self.assertTrue(document["runs"][0]["promise"])
+
+    def test_shrinking_is_bounded(self) -> None:
+        """The time limit stops an attempt midway, and the best result so far is printed."""
+
+        def run(scenario, seed):
+            if scenario.strikes is not None and len(scenario.strikes) < 3:
+                time.sleep(60)
+            return campaign.Result(
+                seed=seed, promise="a promise", detail="", told=[], operations=0, unknown=0,
+                refused=0, strikes={}, longest_pause_seconds=0, simulated_seconds=0, digest="",
+            )  # fmt: skip
+
+        self.patch(simulate, "run", run)
+        done = self.simulate("--seed", "3", "--only", "1,2,3,4,5,6", "--shrink-seconds", "2")
+        self.assertEqual(done.exit_code, 1, done.output)
+        self.assertIn("trying 3 of 6", done.output)
+        self.assertEqual(done.output.split()[-4:], ["--seed", "3", "--only", "4,5,6"])
+        self.assertEqual(multiprocessing.active_children(), [])
 
     def test_varied(self) -> None:
         """Each seed draws its own sizes, which are told, and repeated with --vary."""
