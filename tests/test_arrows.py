@@ -89,7 +89,7 @@ ALLOWED: dict[str, set[str]] = {
         "measure",
         "monitoring",
     },
-    "client/sync": _WORDS | {"client", "net", "twisted"},
+    "client/sync": _WORDS | {"client", "disk", "net", "twisted"},
     "fsspec": {"client", "client_config", "errors"},
     "http": {"errors", "model", "monitoring", "runtime", "trace", "twisted"},
     "monitoring": {"protocol/wire", "trace", "twisted"},

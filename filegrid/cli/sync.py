@@ -20,6 +20,19 @@ if TYPE_CHECKING:
 @click.argument("source", type=Place())
 @click.argument("target", type=Place())
 @click.option("--delete", is_flag=True, help="Remove from TARGET what SOURCE does not have.")
+@click.option(
+    "--max-delete",
+    metavar="NUM",
+    type=click.IntRange(min=0),
+    help="With --delete, delete at most NUM files and folders, and fail if there are more.",
+)
+@click.option("-u", "--update", is_flag=True, help="Skip files that are newer in TARGET.")
+@click.option(
+    "--backup-dir",
+    metavar="DIR",
+    type=Place(),
+    help="Keep replaced and deleted files in DIR. A relative DIR starts at TARGET.",
+)
 @click.option("-n", "--dry-run", is_flag=True, help="Change nothing; print what would be done.")
 @click.option(
     "-c",
@@ -39,6 +52,9 @@ def sync(
     source: str,
     target: str,
     delete: bool,
+    max_delete: int | None,
+    update: bool,
+    backup_dir: str | None,
     dry_run: bool,
     checksum: bool,
     exclude: tuple[str, ...],
@@ -51,6 +67,7 @@ def sync(
     Only what has changed is moved; after an interruption the same command goes on where it was.
     Permissions, times, symbolic and hard links are kept. Nothing is deleted unless all of SOURCE
     could be read. What is replaced or deleted in the grid stays in its trash for a while.
+    Local files have no trash: protect them with --update or --backup-dir.
     """
     from filegrid.client.sync.run import sync
 
@@ -70,6 +87,9 @@ def sync(
                     dry_run=dry_run,
                     checksum=checksum,
                     exclude=exclude,
+                    update=update,
+                    backup_dir=backup_dir,
+                    max_delete=max_delete,
                 )
                 done = grid.runner.run(lambda: work(report=report))
         finally:  # also where some files failed
@@ -89,6 +109,8 @@ def summary(done: Synced, *, dry_run: bool) -> str:
     parts += [
         f"{count:,} {what}"
         for what, count in (
+            ("newer in the target and replaced", done.replaced_newer),
+            ("newer in the target and skipped", done.skipped_newer),
             ("deleted", done.deleted),
             ("with other permissions or times", done.updated),
             ("left out", done.left_out),

@@ -41,6 +41,26 @@ async def copy_folder(
         await visit_all([top], partial(work.visit, files))
 
 
+async def copy_entry(
+    client: Names, entry: Stat, path: str, *, overwrite: bool, replication: int | None = None
+) -> None:
+    """Copy a file or link to `path`. A link is not followed."""
+    if entry.kind == "link":
+        ingest = Ingest(
+            context=client.context,
+            path=path,
+            replication=None,
+            overwrite=overwrite,
+            attributes=entry.attributes(),
+        )
+        await ingest.from_bytes(b"")
+    else:
+        joint = Joint(
+            context=client.context, path=path, overwrite=overwrite, replication=replication
+        )
+        await joint.copy(entry.path)
+
+
 def _ignore(size: int) -> None:
     pass
 
@@ -85,19 +105,7 @@ class _Copying:
         await self._client.context.session.change(request, Node)
 
     async def _copy(self, entry: Stat) -> None:
-        path = self._path(entry)
-        if entry.kind == "link":
-            ingest = Ingest(
-                context=self._client.context,
-                path=path,
-                replication=None,
-                overwrite=self._overwrite,
-                attributes=entry.attributes(),
-            )
-            await ingest.from_bytes(b"")
-        else:
-            joint = Joint(context=self._client.context, path=path, overwrite=self._overwrite)
-            await joint.copy(entry.path)
+        await copy_entry(self._client, entry, self._path(entry), overwrite=self._overwrite)
         self._report.kept(entry.size)
 
     def _path(self, entry: Stat) -> str:

@@ -24,6 +24,10 @@ CHUNKS_IN_FLIGHT = 3
 SMALL_BYTES = BLOCK_BYTES
 """A file up to this length is written at once, together with others."""
 
+CLEAN_UP_BYTES = 4 * 1024 * 1024
+"""A download of this size or more looks for part files of earlier attempts. That lists the folder,
+which would cost too much for each of many small files."""
+
 Moved = Callable[[int], None]
 
 
@@ -60,6 +64,8 @@ async def to_path(
     target = await open_for(runtime, path, overwrite=overwrite, like=like)
     if isinstance(target, LocalTarget):
         try:
+            if not is_twin and content.stat.size >= CLEAN_UP_BYTES:
+                await runtime.threads.run(target.remove_abandoned)
             await _fill(runtime, content, target, moved, kept)
             await runtime.threads.run(target.publish)
         except Exception as error:

@@ -336,6 +336,9 @@ class GridClient(Names, Supervision):
         dry_run: bool = False,
         checksum: bool = False,
         exclude: Sequence[str] = (),
+        update: bool = False,
+        backup_dir: str | os.PathLike[str] | None = None,
+        max_delete: int | None = None,
         failed: Callable[[GridError], None] | None = None,
     ) -> Synced:
         """Make the folder `target` hold what the folder `source` holds, by moving what differs.
@@ -347,14 +350,29 @@ class GridClient(Names, Supervision):
         :param dry_run: change nothing, and count what would be done.
         :param checksum: compare digests also where length and time are the same.
         :param exclude: patterns of what is left out, as of rsync.
+        :param update: skip files that are newer in `target`.
+        :param backup_dir: keep replaced and deleted files in this folder, on the same side as
+            `target`. A relative path starts at `target`.
+        :param max_delete: delete at most this many files, links and folders; more is a failure.
         :param failed: told why a file could not be moved, while the others go on. Without it the
             first of these errors is raised in the end.
         :returns: what was done.
         """
         from filegrid.client.sync.run import sync_all  # which knows this class
 
-        choices = {"delete": delete, "dry_run": dry_run, "checksum": checksum}
-        return await sync_all(self, source, target, failed, exclude=exclude, **choices)
+        return await sync_all(
+            self,
+            source,
+            target,
+            failed,
+            delete=delete,
+            dry_run=dry_run,
+            checksum=checksum,
+            exclude=exclude,
+            update=update,
+            backup_dir=backup_dir,
+            max_delete=max_delete,
+        )
 
     async def open_read(self, path: AnyPath) -> Content:
         """The version that the file has now; it stays this version (R19)."""

@@ -196,6 +196,11 @@ class LocalTarget:
             self._temporary = self._file.parent / partial_name(self.path.name, token)
         return new_partial(self._temporary, mode)
 
+    def remove_abandoned(self) -> None:
+        """Remove the part files that killed downloads to the same path left behind."""
+        with suppress(OSError):  # a folder can be writable without being readable
+            remove_left(self._temporary)
+
     def digest(self, start: int, length: int) -> Digest:
         """Of the chunk that is there so far."""
         hasher = ChunkHasher()

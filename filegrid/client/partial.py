@@ -43,11 +43,11 @@ def new_partial(path: Path, mode: int) -> int:
     return fd
 
 
-def old_partial(path: Path) -> int | None:
+def old_partial(path: Path, access: int = os.O_RDWR) -> int | None:
     """A descriptor of what is left of an earlier download; None where there is nothing, or somebody
     is writing to it."""
     try:
-        fd = os.open(path, os.O_RDWR | os.O_CLOEXEC | os.O_NOFOLLOW)
+        fd = os.open(path, access | os.O_CLOEXEC | os.O_NOFOLLOW)
     except OSError:
         return None
     if _lock(fd):
@@ -69,11 +69,15 @@ def remove_left(path: Path) -> None:
 
 
 def remove_if_left(path: Path) -> None:
-    fd = old_partial(path)
-    if fd is not None:
-        with suppress(OSError):
+    """Remove a part file unless a download is writing to it."""
+    with suppress(OSError):
+        if path.is_symlink():  # the temporary name of a link, which cannot be locked
             path.unlink()
-        os.close(fd)
+        elif (fd := old_partial(path, os.O_RDONLY | os.O_NONBLOCK)) is not None:
+            try:
+                path.unlink()
+            finally:
+                os.close(fd)
 
 
 def _lock(fd: int) -> bool:

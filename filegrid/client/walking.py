@@ -50,8 +50,8 @@ class Report:
     :ivar kept: the file of so many bytes is there already, and none of them was moved.
     :ivar ended: it is over with one of the files that were expected, well or not.
     :ivar left_out: something that is no file, or cannot be one there; `failed` where it is None.
-    :ivar did: `send`, `update` or `delete`, and what, by its path below the folder. In a dry run it
-        is only what would be done.
+    :ivar did: `send`, `update`, `skip` or `delete`, and what, by its path below the folder. In a
+        dry run it is only what would be done.
     :ivar noted: something that its reader may want to know, and that is no failure.
     :ivar counted: how much there is in all, as soon as that is known; counted only for who asks.
     """

@@ -35,7 +35,7 @@ class ReadFile(GridReader):
 
 
 def _opened_again(fs: OfGrid, stat: Stat, at: int) -> ReadFile:
-    file = ReadFile(fs, Content(fs.grid.client.access, stat))
+    file = ReadFile(fs, Content(fs.grid.client.context, stat))
     file.seek(at)
     return file
 

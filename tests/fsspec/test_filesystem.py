@@ -129,7 +129,7 @@ class Names(FileSystemCase):
         for path, target in (("/a/link", b"f"), ("/a/lost", b"no")):
             attributes = Attributes(link=target)
             ingest = Ingest(
-                context=self.client.access,
+                context=self.client.context,
                 path=path,
                 replication=None,
                 overwrite=False,

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from filegrid.client.sync.exclude import NOTHING, Excludes
+
+if TYPE_CHECKING:
+    from filegrid.client.sync.backups import Backups
 
 
 class Looks(NamedTuple):
@@ -34,6 +37,9 @@ class Rules:
     :ivar checksum: whether files of the same length and time are read, too.
     :ivar replication: what files are to have; None: whatever they have.
     :ivar follow: whether the files to which links lead are taken, instead of the links.
+    :ivar update: whether files that are newer in the target are skipped.
+    :ivar max_delete: how many files, links and folders may be deleted; None for any number.
+    :ivar backups: keeps the files that are replaced or deleted.
     """
 
     overwrite: bool
@@ -45,6 +51,9 @@ class Rules:
     replication: int | None = None
     follow: bool = False
     excludes: Excludes = NOTHING
+    update: bool = False
+    max_delete: int | None = None
+    backups: Backups | None = None
 
 
 class Step(Enum):
@@ -59,6 +68,15 @@ class Step(Enum):
     """Another one is there, and stays."""
     CLEAR = auto()
     """A folder is there, with all that is in it, and has to go first."""
+
+
+def is_newer(target: Looks | None, source: Looks | None) -> bool:
+    """Return whether both are files and the target was modified after the source."""
+    if source is None or target is None or not source.kind == target.kind == "file":
+        return False
+    if source.modified_ns is None or target.modified_ns is None:
+        return False
+    return target.modified_ns > source.modified_ns
 
 
 def decide(source: Looks, target: Looks | None, rules: Rules) -> Step:

@@ -61,6 +61,11 @@ class Excludes:
         return pattern is not None and pattern.fullmatch(path) is not None
 
 
+def exactly(path: str) -> str:
+    """Return the pattern that matches only `path`, which is relative to the synced folder."""
+    return "/" + (re.sub(r"[*?\[\\]", r"\\\g<0>", path) if _WILD.search(path) else path)
+
+
 def _any_of(patterns: Sequence[str]) -> re.Pattern[str] | None:
     if not patterns:
         return None

@@ -241,9 +241,20 @@ def dress(wanted: Sequence[Dress]) -> list[GridError]:
 
 def _dress(path: Path, mode: int | None, modified_ns: int | None) -> None:
     if mode is not None:
-        path.chmod(mode)
+        _set_permissions(path, mode)
     if modified_ns is not None:
         os.utime(path, ns=(time.time_ns(), modified_ns), follow_symlinks=False)
+
+
+def _set_permissions(path: Path, mode: int) -> None:
+    """Set the `rwx` bits, preserving the setuid, setgid and sticky bits that the grid lacks.
+
+    A file whose permissions change loses those bits: it must not stay setuid for new users.
+    """
+    old = path.stat().st_mode
+    if old & PERMISSION_BITS != mode:
+        special = stat.S_IMODE(old) & ~PERMISSION_BITS if stat.S_ISDIR(old) else 0
+        path.chmod(mode | special)
 
 
 def remove(path: Path, inner: str, excludes: Excludes) -> bool:
@@ -278,7 +289,7 @@ def remove(path: Path, inner: str, excludes: Excludes) -> bool:
 def _open(path: Path, info: os.stat_result) -> None:
     """Let us change what is in a folder of ours; it gets its permissions back in the end."""
     if info.st_mode & OWNER_BITS != OWNER_BITS and info.st_uid == os.geteuid():
-        path.chmod(info.st_mode & PERMISSION_BITS | OWNER_BITS)
+        path.chmod(stat.S_IMODE(info.st_mode) | OWNER_BITS)
 
 
 def exists(path: Path) -> bool:

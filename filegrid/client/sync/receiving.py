@@ -230,6 +230,11 @@ class Receiving(Transfer):
                 self._fail(error)
         return [*pairs.values()]
 
+    async def _in_target(self, folder: Folder) -> list[Pair]:
+        excludes = self._rules.excludes
+        found = await self._run(partial(scan, folder.local, folder.inner, excludes=excludes))
+        return [pair_of(folder, False, entry, None) for entry in found.entries]
+
     def _place(self, pair: Pair) -> str:
         return str(pair.local)
 
@@ -328,7 +333,13 @@ class Receiving(Transfer):
         await self._dress_all([Dress(pair.local, pair.source.mode, pair.source.modified_ns)])
 
     async def _finish(self) -> None:
-        """Give folders their looks, the innermost first: each change in one is a change of it."""
+        """Remove abandoned part files, then set the folders' attributes, the innermost first.
+
+        Part files stay after a failure, because the next run may resume them.
+        """
+        if not self._rules.dry_run and not self.done.failed:
+            for path in self._left:
+                await self._run(remove_if_left, path)
         await self._dress_all(self._folders[::-1])
 
     async def _dress_all(self, wanted: Sequence[Dress]) -> None:
@@ -338,10 +349,6 @@ class Receiving(Transfer):
 
     async def _remove(self, pair: Pair) -> None:
         await self._run(remove, pair.local, pair.inner, self._rules.excludes)
-
-    async def _remove_left(self) -> None:
-        for path in self._left:
-            await self._run(remove_if_left, path)
 
     # Several names of one file
 
@@ -369,6 +376,7 @@ class Receiving(Transfer):
                 return True
             if not self._rules.overwrite:
                 return False
+            await self._back_up(pair)
         token = download.new_token(self._saves.runtime)
         link = partial(make_twin, token=token, overwrite=self._rules.overwrite)
         if not await self._run(link, pair.local, first.local):

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
+from typing import Any
 
 from filegrid.client.grid import GridClient
+from filegrid.client.sync.backups import Backups, GridBackups, LocalBackups
 from filegrid.client.sync.decision import Rules
-from filegrid.client.sync.exclude import Excludes
+from filegrid.client.sync.exclude import Excludes, exactly
 from filegrid.client.sync.receiving import receive
 from filegrid.client.sync.transfer import Synced
 from filegrid.client.sync.uploads import send
@@ -27,9 +29,29 @@ async def sync(
     dry_run: bool = False,
     checksum: bool = False,
     exclude: Sequence[str] = (),
+    update: bool = False,
+    backup_dir: str | os.PathLike[str] | None = None,
+    max_delete: int | None = None,
     report: Report,
 ) -> Synced:
-    """As :meth:`GridClient.sync`; what fails is told, and the others go on."""
+    """Run :meth:`GridClient.sync`, passing progress and failures to `report`."""
+    if "" in (os.fspath(source), os.fspath(target)):  # which Path takes for the current folder
+        raise InvalidRequest("one of the two folders has no name", advice="the current one is '.'")
+    from_grid, to_grid = _grid_path(source), _grid_path(target)
+    if (from_grid is None) == (to_grid is None):
+        raise InvalidRequest(
+            "one of the two is in the grid, and begins with grid:/",
+            f"{os.fspath(source)} {os.fspath(target)}",
+            advice="within the grid 'filegrid cp' copies, and mv moves",
+        )
+    if max_delete is not None and not delete:
+        raise InvalidRequest("--max-delete requires --delete")
+    if max_delete is not None and max_delete < 0:
+        raise InvalidRequest(f"--max-delete must be 0 or more, not {max_delete}")
+    patterns = [exclude] if isinstance(exclude, str) else [*exclude]
+    backups = None if backup_dir is None else await _backups(client, backup_dir, target)
+    if backups is not None and backups.inner:
+        patterns.append(exactly(backups.inner))
     rules = Rules(
         overwrite=True,
         dresses=True,
@@ -37,20 +59,15 @@ async def sync(
         delete=delete,
         dry_run=dry_run,
         checksum=checksum,
-        excludes=Excludes(exclude),
+        excludes=Excludes(patterns),
+        update=update,
+        max_delete=max_delete,
+        backups=backups,
     )
-    if "" in (os.fspath(source), os.fspath(target)):  # which Path takes for the current folder
-        raise InvalidRequest("one of the two folders has no name", advice="the current one is '.'")
-    from_grid, to_grid = _grid_path(source), _grid_path(target)
-    if from_grid is None and to_grid is not None:
+    if to_grid is not None:
         return await send(client, Path(source), to_grid, rules, report)
-    if from_grid is not None and to_grid is None:
-        return await receive(client, from_grid, Path(target), rules, report)
-    raise InvalidRequest(
-        "one of the two is in the grid, and begins with grid:/",
-        f"{os.fspath(source)} {os.fspath(target)}",
-        advice="within the grid 'filegrid cp' copies, and mv moves",
-    )
+    assert from_grid is not None
+    return await receive(client, from_grid, Path(target), rules, report)
 
 
 async def sync_all(
@@ -58,32 +75,37 @@ async def sync_all(
     source: str | os.PathLike[str],
     target: str | os.PathLike[str],
     failed: Callable[[GridError], None] | None,
-    *,
-    delete: bool,
-    dry_run: bool,
-    checksum: bool,
-    exclude: Sequence[str],
+    **options: Any,
 ) -> Synced:
-    """As :meth:`GridClient.sync`."""
+    """Run :func:`sync`. Failures go to `failed`; without it, the first is raised at the end."""
     failures: list[GridError] = []
-    done = await sync(
-        client,
-        source,
-        target,
-        delete=delete,
-        dry_run=dry_run,
-        checksum=checksum,
-        exclude=exclude,
-        report=Report(
-            expected=_ignore,
-            moved=_ignore,
-            failed=failed or failures.append,
-            left_out=lambda error: None,
-        ),
+    report = Report(
+        expected=_ignore,
+        moved=_ignore,
+        failed=failed or failures.append,
+        left_out=lambda error: None,
     )
+    done = await sync(client, source, target, report=report, **options)
     if failures:
         raise failures[0]
     return done
+
+
+async def _backups(
+    client: GridClient, folder: str | os.PathLike[str], target: str | os.PathLike[str]
+) -> Backups:
+    """Return the backup folder, which must be on the same side as `target`."""
+    name, in_grid, to_grid = os.fspath(folder), _grid_path(folder), _grid_path(target)
+    if to_grid is None and in_grid is None:
+        return await client.context.runtime.threads.run(LocalBackups, client, name, Path(target))
+    if to_grid is not None and not name.startswith("/"):
+        return GridBackups(client, name.removeprefix(IN_GRID), to_grid)
+    kind = "local" if to_grid is None else IN_GRID
+    raise InvalidRequest(
+        "the backup folder must be on the same side as the target",
+        name,
+        advice=f"use a {kind} path or one relative to the target",
+    )
 
 
 def _ignore(size: int) -> None:

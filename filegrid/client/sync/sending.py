@@ -102,6 +102,8 @@ class Sending(Transfer):
         return await super().run(top)
 
     async def _finish(self) -> None:
+        if self._rules.delete and not self._rules.dry_run and not self.done.failed:
+            await self._remove_left()
         if self._leading_out and not self._rules.exact:
             text = "links lead out of what was stored; with -L what they lead to is stored"
             self._report.noted(f"{text}: {self._leading_out}")
@@ -142,6 +144,10 @@ class Sending(Transfer):
             left_at = self._client.context.runtime.wall_seconds() - LEFT_SECONDS
             self._left += [one for one in page if is_partial(one.name) and one.mtime < left_at]
         return seen
+
+    async def _in_target(self, folder: Folder) -> list[Pair]:
+        stats = self._seen(folder, [stat async for stat in self._client.listdir(folder.path)])
+        return [pair_of(folder, True, None, stat) for stat in stats]
 
     def _place(self, pair: Pair) -> str:
         return pair.path
@@ -337,6 +343,7 @@ class Sending(Transfer):
         elif old is not None and not self._rules.overwrite:
             raise differs(pair.path)
         else:
+            await self._back_up(pair)
             await self._client.copy(
                 stored.path,
                 pair.path,

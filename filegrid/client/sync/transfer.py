@@ -18,7 +18,7 @@ from twisted.internet.defer import Deferred
 from filegrid.client.comparing import is_same
 from filegrid.client.grid import GridClient
 from filegrid.client.local_source import read_small
-from filegrid.client.sync.decision import Rules, Step, decide
+from filegrid.client.sync.decision import Rules, Step, decide, is_newer
 from filegrid.client.sync.pairing import Folder, Pair
 from filegrid.client.walking import (
     FILES_IN_FLIGHT,
@@ -39,6 +39,12 @@ BYTES_AT_ONCE = 1024 * 1024
 
 IS_MOUNTED = "is its disk mounted? To empty the target, remove what is in it"
 
+SYSTEM_NAMES = frozenset(
+    {"lost+found", ".DS_Store", ".Trashes", ".fseventsd", ".Spotlight-V100", ".snapshot", ".zfs"}
+    | {"$RECYCLE.BIN", "System Volume Information"}
+)
+"""Entries that an operating system creates on a blank disk. A source with only these is empty."""
+
 
 @dataclass(slots=True)
 class Synced:
@@ -47,9 +53,12 @@ class Synced:
     :ivar sent: files and links that were moved; `sent_bytes` of them, but not what was there
         already, or under another name.
     :ivar unchanged: those that were there already.
-    :ivar updated: of these, how many got other permissions or another time.
+    :ivar updated: of these, how many got other permissions or another time; also folders that got
+        other permissions.
     :ivar deleted: what was removed; a folder with all that was in it is one.
     :ivar left_out: what cannot be on the other side.
+    :ivar skipped_newer: files that `update` skipped because they are newer in the target.
+    :ivar replaced_newer: files that were replaced although they were newer in the target.
     """
 
     sent: int = 0
@@ -59,6 +68,8 @@ class Synced:
     deleted: int = 0
     left_out: int = 0
     failed: int = 0
+    skipped_newer: int = 0
+    replaced_newer: int = 0
 
 
 class Transfer(ABC):
@@ -107,6 +118,10 @@ class Transfer(ABC):
         """What is in a folder on either side, but for what is excluded."""
 
     @abstractmethod
+    async def _in_target(self, folder: Folder) -> list[Pair]:
+        """List a folder that only the target has, without the excluded entries."""
+
+    @abstractmethod
     def _place(self, pair: Pair) -> str:
         """How errors name where it goes to."""
 
@@ -125,10 +140,6 @@ class Transfer(ABC):
     @abstractmethod
     async def _remove(self, pair: Pair) -> None:
         """Take away what is there, but for what is excluded."""
-
-    @abstractmethod
-    async def _remove_left(self) -> None:
-        """Take away what interrupted transfers left in the target, and nobody will go on with."""
 
     @abstractmethod
     def _is_twin(self, pair: Pair) -> bool:
@@ -166,20 +177,34 @@ class Transfer(ABC):
         files: list[Pair] = []
         for pair in pairs:
             if pair.source is None:
-                if self._rules.delete:
+                if self._rules.delete and not self._holds_backups(pair):
                     self._extras.append(pair)
                 continue
-            self._is_empty = False
+            if pair.inner.partition("/")[0] not in SYSTEM_NAMES:
+                self._is_empty = False
             if pair.source.kind == "folder":
                 folders.append(pair)
             elif pair.source.kind == "other":
                 self._leave_out(GridError("a socket, pipe or device was left out", str(pair.local)))
+            elif self._rules.update and is_newer(pair.target, pair.source):
+                self._skip(pair)
             else:
                 self._report.expected(pair.source.size)
                 (self._twins if self._is_twin(pair) else files).append(pair)
         if folders:
             below += await self._enter_all(folders)
         await self._sort(files)
+
+    def _holds_backups(self, pair: Pair) -> bool:
+        backups = self._rules.backups
+        return backups is not None and backups.inner.startswith(f"{pair.inner}/")
+
+    def _skip(self, pair: Pair) -> None:
+        self.done.skipped_newer += 1
+        self._report.did("skip", pair.inner)
+        self._report.expected(pair.size)
+        self._report.kept(pair.size)
+        self._report.ended()
 
     async def _enter_all(self, pairs: Sequence[Pair]) -> list[Folder]:
         """Those that can be gone on with."""
@@ -189,9 +214,14 @@ class Transfer(ABC):
             is_blocked = pair.target is not None and pair.target.kind != "folder"
             if is_blocked and self._rules.exact:
                 if not self._rules.dry_run:
+                    await self._back_up(pair)
                     await self._remove(pair)
                 pair = pair._replace(target=None)
             entered[pair.name] = await self._enter(pair)
+            source, target = pair.source, pair.target
+            if self._rules.dresses and source and target and source.mode not in (None, target.mode):
+                self.done.updated += 1
+                self._report.did("update", f"{pair.inner}/")
 
         async with Window(FOLDERS_IN_FLIGHT) as window:
             for pair in pairs:
@@ -269,7 +299,7 @@ class Transfer(ABC):
 
     async def _bring(self, pairs: Sequence[Pair]) -> None:
         if not self._rules.dry_run:
-            await self._send(pairs)
+            await self._send(await self._backed_up(pairs))
             return
         for pair in pairs:
             self.done.sent_bytes += pair.size
@@ -279,6 +309,35 @@ class Transfer(ABC):
     def _sent(self, pair: Pair) -> None:
         self.done.sent += 1
         self._report.did("send", pair.inner)
+        if self._rules.exact and is_newer(pair.target, pair.source):
+            self.done.replaced_newer += 1
+            verb = "would replace" if self._rules.dry_run else "replaced"
+            self._report.noted(
+                f"{verb} {self._place(pair)} with an older file; --update skips newer files"
+            )
+
+    async def _back_up(self, pair: Pair) -> None:
+        """Copy the target's file or link to the backup folder, if there is one."""
+        backups = self._rules.backups
+        if backups is not None and pair.target is not None and pair.target.kind in ("file", "link"):
+            await backups.save(pair)
+
+    async def _backed_up(self, pairs: Sequence[Pair]) -> Sequence[Pair]:
+        """Back up the targets of `pairs`, and return the pairs that are now safe to replace."""
+        if self._rules.backups is None:
+            return pairs
+        saved: set[str] = set()
+
+        async def save(pair: Pair) -> None:
+            await self._back_up(pair)
+            saved.add(pair.inner)
+
+        async with Window(FILES_IN_FLIGHT) as window:
+            for pair in pairs:
+                await window.add(self._safely(partial(save, pair)))
+        for _ in range(len(pairs) - len(saved)):
+            self._report.ended()
+        return [pair for pair in pairs if pair.inner in saved]
 
     async def _bring_twins(self) -> None:
         """Files with several names: each is moved once."""
@@ -318,20 +377,53 @@ class Transfer(ABC):
         if self.done.failed:
             self._report.noted("nothing was deleted, as not all went well before")
             return
-        if not self._rules.dry_run:
-            await self._remove_left()
+        removed: set[str] = set()
 
         async def remove(pair: Pair) -> None:
             if not self._rules.dry_run:
+                if self._rules.backups is not None:
+                    for one in await self._subtree(pair):
+                        await self._back_up(one)
                 await self._remove(pair)
+            removed.add(pair.inner)
             self.done.deleted += 1
             self._report.did("delete", pair.inner)
 
         async with self._new_window() as window:
-            for pair in (*self._extras, *self._blocked):
+            for pair in await self._within_max_delete([*self._extras, *self._blocked]):
                 await window.add(self._safely(partial(remove, pair)))
+        unblocked = [pair._replace(target=None) for pair in self._blocked if pair.inner in removed]
         async with self._new_window():
-            await self._bring([pair._replace(target=None) for pair in self._blocked])
+            await self._bring(unblocked)
+
+    async def _within_max_delete(self, pairs: list[Pair]) -> list[Pair]:
+        """Return the pairs that may be deleted, and report the others as one failure.
+
+        A folder counts with everything in it, and is deleted whole or not at all.
+        """
+        limit = self._rules.max_delete
+        if limit is None:
+            return pairs
+        allowed, count, skipped = [], 0, 0
+        for pair in sorted(pairs, key=lambda pair: pair.inner):
+            entries = len(await self._subtree(pair))
+            if count + entries <= limit:
+                allowed.append(pair)
+                count += entries
+            else:
+                skipped += entries
+        if skipped:
+            what = f"--max-delete={limit} prevented {skipped:,} of {count + skipped:,} deletions"
+            self._fail(GridError(what, advice="check the source, or raise the limit"))
+        return allowed
+
+    async def _subtree(self, top: Pair) -> list[Pair]:
+        """Return `top` and everything that deleting it would remove from the target."""
+        found = [top]
+        for pair in found:  # grows as folders are listed
+            if pair.target is not None and pair.target.kind == "folder":
+                found += await self._in_target(pair.as_folder(is_new=False))
+        return found
 
     # What is told
 

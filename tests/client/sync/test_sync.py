@@ -23,7 +23,7 @@ from tests.grid.case import CHUNK, content
 NOBODY = 65534
 
 
-class Syncs(TreeCase):
+class SyncCase(TreeCase):
     def setUp(self) -> None:
         super().setUp()
         self.did: list[str] = []
@@ -58,6 +58,8 @@ class Syncs(TreeCase):
         """Without the folder itself, which is its user's where it was there before."""
         return {name: found for name, found in looks(folder).items() if name != "."}
 
+
+class Syncs(SyncCase):
     def test_story(self) -> None:
         """Only what has changed is moved, either way; a dry run says the same, and does nothing."""
         self.write({"a": b"a", "d/b": b"b", "d/deep/large": content(2 * CHUNK), "old/c": b"c"})

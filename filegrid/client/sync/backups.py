@@ -1,0 +1,121 @@
+"""The backup folder of a sync, which keeps the files that the sync replaces or deletes.
+
+A file is copied there before it is touched, so an interrupted sync never leaves the target without
+it. The copy is cheap: it shares its chunks in the grid, and is a hard link on a local disk.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import shutil
+from abc import ABC, abstractmethod
+from pathlib import Path, PurePath, PurePosixPath
+
+from filegrid.client.attributes import PERMISSION_BITS
+from filegrid.client.copying import copy_entry
+from filegrid.client.download import new_token
+from filegrid.client.grid import GridClient
+from filegrid.client.local import local_errors
+from filegrid.client.partial import partial_name
+from filegrid.client.paths import normal
+from filegrid.client.sync.local_folder import make_folder, make_twin
+from filegrid.client.sync.names import grid_name
+from filegrid.client.sync.pairing import Pair
+from filegrid.disk import sync_folder
+from filegrid.errors import InvalidRequest
+
+
+class Backups(ABC):
+    """A backup folder on the same side as the target.
+
+    :ivar inner: its path relative to the target, or "" if it is outside the target.
+    :raises InvalidRequest: if the folder is the target or contains it.
+    """
+
+    def __init__(self, folder: PurePath, target: PurePath) -> None:
+        if target.is_relative_to(folder):
+            raise InvalidRequest(
+                "the backup folder must not be the target or contain it", str(folder)
+            )
+        self.inner = str(folder.relative_to(target)) if folder.is_relative_to(target) else ""
+
+    @abstractmethod
+    async def save(self, pair: Pair) -> None:
+        """Copy the target's file or link to the backup folder, replacing an earlier backup."""
+
+
+class GridBackups(Backups):
+    """A backup folder in the grid. A relative `folder` starts at `target`."""
+
+    def __init__(self, client: GridClient, folder: str, target: str) -> None:
+        self._client = client
+        self._folder = normal(posixpath.normpath(posixpath.join(normal(target), folder)))
+        self._made: set[str] = set()
+        super().__init__(PurePosixPath(self._folder), PurePosixPath(normal(target)))
+
+    async def save(self, pair: Pair) -> None:
+        assert pair.stat is not None
+        path = f"{self._folder}/{pair.inner}"
+        parent = posixpath.dirname(path)
+        if parent not in self._made:
+            await self._client.mkdir(parent, parents=True)
+            self._made.add(parent)
+        await copy_entry(self._client, pair.stat, path, overwrite=True)
+
+
+class LocalBackups(Backups):
+    """A local backup folder. A relative `folder` starts at `target`. The constructor blocks."""
+
+    def __init__(self, client: GridClient, folder: str, target: Path) -> None:
+        self._runtime = client.context.runtime
+        self._target = target
+        self._folder = Path(os.path.realpath(target / folder))
+        super().__init__(self._folder, Path(os.path.realpath(target)))
+        self.inner = "/".join(map(grid_name, self.inner.split("/")))
+
+    async def save(self, pair: Pair) -> None:
+        await self._runtime.threads.run(self._save, pair.local, new_token(self._runtime))
+
+    def _save(self, path: Path, token: str) -> None:
+        backup = self._make_parents(path.parent) / path.name
+        if not make_twin(backup, path, token=token, overwrite=True):
+            _copy(path, backup, token)
+        with local_errors(backup):
+            sync_folder(backup.parent)
+
+    def _make_parents(self, folder: Path) -> Path:
+        """Return the backup of a folder of the target, creating it if necessary.
+
+        Each level gets the permissions of its original, so private files stay private. Links are
+        not followed: an earlier backup may be a link that leads anywhere.
+        """
+        original, backup = self._target, self._folder
+        with local_errors(backup):
+            backup.mkdir(_mode(original) | 0o700, parents=True, exist_ok=True)
+        for name in folder.relative_to(self._target).parts:
+            original, backup = original / name, backup / name
+            make_folder(backup, _mode(original))
+        return backup
+
+
+def _mode(folder: Path) -> int:
+    with local_errors(folder):
+        return folder.stat().st_mode & PERMISSION_BITS
+
+
+def _copy(path: Path, backup: Path, token: str) -> None:
+    """Copy a file or link that cannot be hard-linked, for example to another file system."""
+    temporary = backup.with_name(partial_name(backup.name, token))
+    with local_errors(backup):
+        try:
+            if path.is_symlink():
+                shutil.copy2(path, temporary, follow_symlinks=False)
+            else:
+                temporary.touch(0o600)
+                with temporary.open("rb") as file:
+                    shutil.copy2(path, temporary)
+                    os.fsync(file.fileno())
+            temporary.replace(backup)
+        finally:
+            temporary.unlink(missing_ok=True)
