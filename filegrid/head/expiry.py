@@ -10,6 +10,9 @@ from filegrid.head.healing.collector import Collector
 from filegrid.head.log.ledger import Ledger
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.state.namespace import Namespace
+from filegrid.head.state.redundancy_scheme import (
+    decode_scheme,
+)
 from filegrid.protocol.wire import journal_pb2 as journal
 
 PURGED_AT_ONCE = 256
@@ -78,7 +81,7 @@ class Expiry:
 
     def _is_full(self) -> bool:
         """Whether there is too little room for a chunk, also when what was released is gone."""
-        wanted = self._settings.chunk_bytes, self._settings.replication
+        wanted = self._settings.chunk_bytes, decode_scheme(self._settings.replication).replicas
         return self._capacity.is_full(*wanted) and self._capacity.is_full(
             *wanted, self._collector.coming_bytes()
         )

@@ -10,6 +10,9 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.placement import along, place
 from filegrid.head.servers.reach import Reach
 from filegrid.head.state.namespace import Namespace
+from filegrid.head.state.redundancy_scheme import (
+    decode_scheme,
+)
 from filegrid.head.tickets import Tickets
 from filegrid.model import CLIENTS, Right, SessionId, unique_id
 from filegrid.net.calls import Caller, answers
@@ -50,12 +53,14 @@ class Placing:
         need_session(self._view, caller, request.session)
         self._view.seen_by(asker_of(caller)).need(Right.ADD, request.path or "/")
         policy = self._view.policy_of(request.path or "/")
-        replication = request.replication or policy.replication or self._settings.replication
+        scheme = decode_scheme(
+            request.replication or policy.replication or self._settings.replication
+        )
         spread = request.spread if request.HasField("spread") else policy.spread
-        needed = min(self._settings.min_replicas, replication)
+        needed = scheme.write_quorum(self._settings.min_replicas)
         candidates, suspects = self._capacity.candidates(), self._capacity.candidates(suspect=True)
         ticket = self._tickets.maker(caller)(session_part(unique_id(SessionId(request.session), 0)))
-        answer = head_pb2.Allocation(replication=replication, ticket=ticket)
+        answer = head_pb2.Allocation(replication=scheme.encode(), ticket=ticket)
         if spread == values_pb2.SPREAD_HOST:
             answer.spread = values_pb2.SPREAD_HOST
             candidates = [one.apart() for one in candidates]
@@ -65,7 +70,7 @@ class Placing:
         for _ in range(min(request.count, MAX_ALLOCATED)):
             chosen = place(
                 candidates,
-                replication,
+                scheme.replicas,
                 chunk_bytes=request.bytes,
                 random=self._runtime.random,
                 exclude=exclude,
@@ -74,7 +79,7 @@ class Placing:
             # One that is suspect is better than none, and the last of the pipeline.
             chosen += place(
                 suspects,
-                replication - len(chosen),
+                scheme.replicas - len(chosen),
                 chunk_bytes=request.bytes,
                 random=self._runtime.random,
                 holder_racks=[one.rack for one in chosen],

@@ -14,6 +14,9 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reach import Reach
 from filegrid.head.servers.server import Server
+from filegrid.head.state.redundancy_scheme import (
+    decode_scheme,
+)
 from filegrid.head.state.view import Standing, View
 from filegrid.head.verdicts import HealthVerdicts
 from filegrid.levels import RELEASES, Level, release_of
@@ -52,7 +55,8 @@ class StatusReport:
     ) -> None:
         self._runtime = runtime
         self._grid = settings.grid
-        self._min_replicas = min(settings.grid.min_replicas, settings.grid.replication)
+        self._scheme = decode_scheme(settings.grid.replication)
+        self._min_replicas = self._scheme.write_quorum(settings.grid.min_replicas)
         self._name = name
         self._epoch = epoch
         self._namespace = namespace
@@ -237,10 +241,10 @@ class StatusReport:
             warnings.append(
                 f"chunk servers that take chunks: {taking}, and writes need {self._min_replicas}"
             )
-        elif taking < self._grid.replication:
+        elif taking < self._scheme.replicas:
             warnings.append(
                 f"chunk servers that take chunks: {taking}, so new files get {taking} replicas, not"
-                f" {self._grid.replication}, until there are more"
+                f" {self._scheme.replicas}, until there are more"
             )
         warnings += self._other_heads.warnings()
         now = self._runtime.wall_seconds()

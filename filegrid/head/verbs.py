@@ -354,7 +354,7 @@ class Verbs:
                 chunk=record.chunk.to_wire(),
                 path=self._view.path_of(record.content_id),
                 index=record.chunk_index,
-                wanted=record.replication,
+                wanted=record.scheme.replicas,
                 replicas=self._manifests.replicas(record.chunk),
                 waiting_ms=round((now - deficit.since) * 1000),
                 in_one_rack=deficit.to_other_rack,

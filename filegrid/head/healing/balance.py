@@ -225,7 +225,7 @@ class Balance(Worker):
             if chunk_id in self._redundancy.together:
                 continue  # it moves to another rack anyway
             holders = self._locations.holders(chunk)
-            if len(holders) != record.replication or giver not in holders:
+            if len(holders) != record.scheme.replicas or giver not in holders:
                 continue  # repair, or pruning, is at it
             receiver = balancing.receiver(giver, chunk.length, holders, racks)
             if receiver is None or not (sources := self._reach.reaches(receiver, holders)):

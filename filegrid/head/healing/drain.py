@@ -262,13 +262,13 @@ class Drain(Worker):
         for record in self._namespace.records(ids).values():
             if record.released_ms is not None:
                 continue
-            found.wanting = max(found.wanting, record.replication)
+            found.wanting = max(found.wanting, record.scheme.replicas)
             staying = [
                 other
                 for other in self._locations.holders(record.chunk)
                 if other not in gone and self._roster.state(other) is not State.DEAD
             ]
-            if len(staying) < record.replication:
+            if len(staying) < record.scheme.replicas:
                 found.chunks += 1
                 found.bytes += record.chunk.length
 

@@ -107,10 +107,10 @@ class Forecasts:
             for name in self._locations.holders(chunk)
             if name not in down and self._roster.state(name) is not State.DEAD
         ]
-        wanted = record.replication
+        wanted = record.scheme.replicas
         answer.chunks += 1
         answer.most_wanted = max(answer.most_wanted, wanted)
-        unwritable = answer.servers_left < min(answer.min_replicas, wanted)
+        unwritable = answer.servers_left < record.scheme.write_quorum(answer.min_replicas)
         if len(holders) >= wanted and not unwritable:
             return 0
         single = len(holders) == 1 < wanted

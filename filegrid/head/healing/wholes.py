@@ -203,7 +203,7 @@ class Wholes(Worker):
         for exclude in (failed, ()):
             targets = place(
                 self._capacity.candidates(),
-                whole.replication,
+                whole.scheme.replicas,
                 chunk_bytes=length,
                 random=self._runtime.random,
                 exclude=exclude,
@@ -263,7 +263,7 @@ class Wholes(Worker):
 
     def _least(self, whole: ChunkRecord) -> int:
         """On how many disks it has to be (R16)."""
-        return min(self._min_replicas, whole.replication)
+        return whole.scheme.write_quorum(self._min_replicas)
 
     def _check(self, chunk: Chunk, written: Written, least: int) -> None:
         """:raises GridError: where it is not the chunk, or on too few disks (R16)."""

@@ -56,12 +56,12 @@ class Deficit:
     @property
     def short(self) -> bool:
         """Whether replicas are missing now, not only once a drained server is gone."""
-        return len(self.sources) < self.record.replication
+        return len(self.sources) < self.record.scheme.replicas
 
     @property
     def critical(self) -> bool:
         """Whether the next loss is one for good, and need not be."""
-        return len(self.sources) == 1 < self.record.replication
+        return self.record.scheme.is_critical(len(self.sources))
 
     @property
     def urgency(self) -> Urgency:
@@ -151,7 +151,7 @@ class Deficits(Mapping[ChunkId, Deficit]):
                 del self._by_urgency[urgency]
 
     def _count(self, deficit: Deficit, sign: int) -> None:
-        length, wanted = deficit.record.chunk.length, deficit.record.replication
+        length, wanted = deficit.record.chunk.length, deficit.record.scheme.replicas
         self.bytes += sign * length
         for name in deficit.leaving:
             self._leaving[name][wanted] += sign

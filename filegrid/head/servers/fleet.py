@@ -13,6 +13,9 @@ from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.restraint import Restraint
 from filegrid.head.servers.roster import Roster
+from filegrid.head.state.redundancy_scheme import (
+    decode_scheme,
+)
 from filegrid.head.state.view import View
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
@@ -96,8 +99,8 @@ class Fleet:
             if outcome.published:
                 settle = entry.command.settle
                 chunks = [*entry.command.publish.chunks, *(one.chunk for one in settle.settled)]
-                replication = outcome.node.replication or settle.replication
-                self.redundancy.published(outcome.published, chunks, replication)
+                scheme = decode_scheme(outcome.node.replication or settle.replication)
+                self.redundancy.published(outcome.published, chunks, scheme)
             due += outcome.released
             due += outcome.less_wanted
             if outcome.wants_more:

@@ -23,6 +23,10 @@ from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE, Pager, Priority, Scans
 from filegrid.head.servers.spread import Spread
 from filegrid.head.state.chunks import ChunkRecord
+from filegrid.head.state.redundancy_scheme import (
+    UNREFERENCED,
+    RedundancyScheme,
+)
 from filegrid.head.state.view import View
 from filegrid.model import Chunk, ChunkId, SessionId, session_of
 from filegrid.protocol.wire.values_pb2 import ChunkRef
@@ -51,7 +55,7 @@ class _New(NamedTuple):
 
     since: float
     chunk: Chunk | None = None
-    replication: int = 0
+    scheme: RedundancyScheme = UNREFERENCED
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -143,7 +147,7 @@ class Redundancy:
                 self._new.setdefault(chunk_id, new)
 
     def published(
-        self, chunk_ids: Iterable[bytes], chunks: Iterable[ChunkRef], replication: int
+        self, chunk_ids: Iterable[bytes], chunks: Iterable[ChunkRef], scheme: RedundancyScheme
     ) -> None:
         """These came with a file: nearly all have all their replicas soon, and nobody has to look
         into the namespace to see it.
@@ -155,7 +159,7 @@ class Redundancy:
         for chunk in map(Chunk.from_wire, chunks):
             new = self._new.get(chunk.id) if chunk.id in ids else None
             if new is not None:
-                self._new[chunk.id] = _New(new.since, chunk, replication)
+                self._new[chunk.id] = _New(new.since, chunk, scheme)
 
     def written_off(self, chunk_ids: Iterable[bytes]) -> None:
         """The log knows these no more: nor is anything to be kept of them here."""
@@ -275,7 +279,7 @@ class Redundancy:
         for chunk_ids, holders in self._locations.runs(known):
             if going.isdisjoint(holders) and not self._spread.is_together(holders):
                 for chunk_id in chunk_ids:
-                    if told[chunk_id].replication == len(holders):
+                    if told[chunk_id].scheme.replicas == len(holders):
                         del told[chunk_id]
         self._due.update(dict.fromkeys(told))
 
@@ -351,14 +355,14 @@ class Redundancy:
         self._are_replaced(chunk.id, matching)
         alive = [name for name in matching if name not in dead]
         holders = tuple(name for name in alive if name not in self._registry.leaving)
-        if len(holders) > record.replication:
+        if len(holders) > record.scheme.replicas:
             self.surplus[chunk.id] = Surplus(record=record, holders=holders)
         else:
             self.surplus.pop(chunk.id, None)
-        if len(holders) >= record.replication:
+        if len(holders) >= record.scheme.replicas:
             known = self.together.find(chunk.id)
             self._has_enough(chunk.id)
-            if len(holders) == record.replication and self._spread.lacks(
+            if len(holders) == record.scheme.replicas and self._spread.lacks(
                 record, holders, wanting_racks
             ):
                 self._is_together(record, holders, known)
@@ -370,7 +374,7 @@ class Redundancy:
         now = self._seconds()
         if known is not None and len(holders) <= len(known.holders):
             ready_at = known.ready_at
-        elif known is not None or len(matching) >= record.replication:
+        elif known is not None or len(matching) >= record.scheme.replicas:
             ready_at = now  # it has one more; or had all, so that none is just not reported yet
         else:
             ready_at = now + SETTLE_SECONDS

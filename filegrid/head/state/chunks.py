@@ -13,6 +13,11 @@ from filegrid.head.state import policies, snapshot, stored_backups, waiting
 from filegrid.head.state.inline import Fresh, Place
 from filegrid.head.state.nodes import names_to, told_path
 from filegrid.head.state.parts import first_part, place_of
+from filegrid.head.state.redundancy_scheme import (
+    UNREFERENCED,
+    RedundancyScheme,
+    decode_scheme,
+)
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, Part, join_path
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
@@ -62,8 +67,8 @@ class ChunkRecord(NamedTuple):
     """One of the contents that name it; empty when it is released."""
     position: int
     """Its place in the table of chunks: see parts.py."""
-    replication: int
-    """The most that any of its contents wants; 0 when it is released."""
+    scheme: RedundancyScheme
+    """The strongest scheme that any of its contents wants; UNREFERENCED if it has no contents."""
     released_ms: int | None
     """Log time at which the last content that named it was taken apart."""
 
@@ -243,10 +248,10 @@ class ChunkView:
 def _record(row: tuple[ChunkId, int, Digest, ContentId, int, int]) -> ChunkRecord:
     chunk_id, length, digest, content_id, position, replication = row
     chunk = Chunk(chunk_id, length, digest)
-    return ChunkRecord(chunk, content_id, position, replication, released_ms=None)
+    return ChunkRecord(chunk, content_id, position, decode_scheme(replication), released_ms=None)
 
 
 def _released(row: tuple[ChunkId, int, Digest, int]) -> ChunkRecord:
     chunk_id, length, digest, released_ms = row
     chunk = Chunk(chunk_id, length, digest)
-    return ChunkRecord(chunk, ContentId(b""), position=0, replication=0, released_ms=released_ms)
+    return ChunkRecord(chunk, ContentId(b""), 0, UNREFERENCED, released_ms=released_ms)

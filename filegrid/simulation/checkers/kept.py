@@ -41,12 +41,12 @@ class Kept(Checker):
         published = min(settings.min_replicas, settings.replication)
         for one in named:
             chunk_id, holders = one.chunk.id, there.get(one.chunk.id, set())
-            if len(holders) >= one.replication:
-                self._whole[chunk_id] = one.replication
+            if len(holders) >= one.scheme.replicas:
+                self._whole[chunk_id] = one.scheme.replicas
                 self._wiped.pop(chunk_id, None)
                 continue
             # Fewer may be wanted now than once were there, or more.
-            wanted = min(self._whole.get(chunk_id, published), one.replication)
+            wanted = min(self._whole.get(chunk_id, published), one.scheme.replicas)
             if len(holders) < wanted - self._wiped[chunk_id] - self._rotten[chunk_id]:
                 raise self.broken(
                     f"chunk {chunk_id.hex()} lies on {sorted(holders)}, and had {wanted} replicas"

@@ -41,9 +41,9 @@ class Redundant(Checker):
         fewest = min(2, len(set(racks.values())))
         for one in named:
             holders = there.pop(one.chunk.id, set())
-            if len(holders) != one.replication:
+            if len(holders) != one.scheme.replicas:
                 return False
-            if len({racks.get(name) for name in holders}) < min(fewest, one.replication):
+            if len({racks.get(name) for name in holders}) < min(fewest, one.scheme.replicas):
                 return False
         if there:
             await self.campaign.operators.read_warnings((await self.campaign.status()).warnings)

@@ -40,13 +40,16 @@ class ReadBack(Checker):
             return
         before, self._there = self._there, where_stored(self.campaign.grid)
         before_at, self._probed_at = self._probed_at, self.campaign.seconds
-        wanted_before, self._wanted = self._wanted, {one.chunk.id: one.replication for one in named}
+        wanted_before, self._wanted = (
+            self._wanted,
+            {one.chunk.id: one.scheme.replicas for one in named},
+        )
         emptied = {name for name, at in damage.emptied_at.items() if at >= before_at}
         here = {machine.name for machine in self.campaign.grid.chunk_servers}
         for one in named:
             chunk_id, there = one.chunk.id, self._there.get(one.chunk.id, set())
             had = before.get(chunk_id, set())
-            if len(had) <= one.replication:
+            if len(had) <= one.scheme.replicas:
                 continue
             # Of a server that was drained and switched off nothing was removed as surplus.
             gone = (had - there) & here
@@ -57,7 +60,7 @@ class ReadBack(Checker):
             corrupt = {name for name in there if self._is_long_corrupt(one.chunk, name)}
             # A replica that a fault destroyed since the last probe may have outlived the removal.
             kept = (had | there) - pruned - corrupt
-            wanted = min(one.replication, wanted_before.get(chunk_id, one.replication))
+            wanted = min(one.scheme.replicas, wanted_before.get(chunk_id, one.replication))
             if corrupt and len(kept) < wanted:
                 raise self.broken(
                     f"{chunk_id.hex()} went from {sorted(pruned)}, which left {len(kept)} of"

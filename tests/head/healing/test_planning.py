@@ -21,6 +21,9 @@ from filegrid.head.healing.planning import (
 from filegrid.head.servers.deficits import Deficit, Deficits
 from filegrid.head.servers.placement import Candidate
 from filegrid.head.state.chunks import ChunkRecord
+from filegrid.head.state.redundancy_scheme import (
+    Replicated,
+)
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, SessionId, unique_id
 
 NOW = 1000.0
@@ -44,7 +47,7 @@ def deficit(
         chunk=Chunk(id=chunk_id, length=length, digest=Digest(b"d" * 32)),
         content_id=ContentId(b"c" * 16),
         position=0,
-        replication=replication,
+        scheme=Replicated(replication),
         released_ms=None,
     )
     return Deficit(

@@ -14,6 +14,9 @@ from filegrid.head.healing.pruning import MAX_LOOKED_AT, Pruning
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
 from filegrid.head.state.chunks import ChunkRecord
+from filegrid.head.state.redundancy_scheme import (
+    Replicated,
+)
 from filegrid.model import ContentId
 from tests.head.entries import chunk
 
@@ -57,7 +60,7 @@ class Turns(SynchronousTestCase):
         self.roster = _Roster(self.link)
         self.work = {name: Work() for name in "abcd"}
         records = [
-            ChunkRecord(chunk(1, number), ContentId(b""), 0, 1, released_ms=None)
+            ChunkRecord(chunk(1, number), ContentId(b""), 0, Replicated(1), released_ms=None)
             for number in range(5 * MAX_LOOKED_AT)
         ]
         surplus = {one.chunk.id: Surplus(record=one, holders=("a", "b")) for one in records}

@@ -6,12 +6,17 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.servers.deficits import Deficit, Deficits, Held
 from filegrid.head.state.chunks import ChunkRecord
+from filegrid.head.state.redundancy_scheme import (
+    Replicated,
+)
 from filegrid.model import ContentId
 from tests.head.entries import chunk
 
 
 def deficit(number: int, *holders: str, leaving: tuple[str, ...], replication: int = 3) -> Deficit:
-    record = ChunkRecord(chunk(1, number, 10), ContentId(b""), 0, replication, released_ms=None)
+    record = ChunkRecord(
+        chunk(1, number, 10), ContentId(b""), 0, Replicated(replication), released_ms=None
+    )
     return Deficit(record=record, holders=holders, leaving=leaving, since=0.0, ready_at=0.0)
 
 

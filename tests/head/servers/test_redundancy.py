@@ -7,6 +7,9 @@ from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE
+from filegrid.head.state.redundancy_scheme import (
+    Replicated,
+)
 from tests.head.entries import TRASH_MS, NamespaceTestCase
 
 
@@ -50,7 +53,7 @@ class OneServer(NamespaceTestCase):
         ids = [one.id for one in chunks]
         self.locations.add("a", [one for one in chunks if one is not chunks[2]])
         self.grid.put("/a", *chunks)  # it wants three replicas, of which we say nothing here
-        self.redundancy.published(ids, [one.to_wire() for one in chunks[:4]], 1)
+        self.redundancy.published(ids, [one.to_wire() for one in chunks[:4]], Replicated(1))
         self.redundancy.look()
         self.assertEqual([*self.redundancy.deficits], [])
         self.now = 3.0

@@ -134,7 +134,7 @@ class Files(NamespaceTestCase):
         record = namespace.chunk(chunks[1].id)
         assert record is not None
         self.assertEqual((record.chunk, record.position), (chunks[1], 1))
-        self.assertEqual((record.content_id, record.replication), (node.content_id, 3))
+        self.assertEqual((record.content_id, record.scheme.replicas), (node.content_id, 3))
         self.assertIsNone(record.released_ms)
         self.assertEqual(namespace.counts(), Counts(files=1, bytes=CHUNK_BYTES + 10, chunks=2))
 

@@ -117,7 +117,7 @@ class Appending(NamespaceTestCase):
         self.grid.put("/f", before=[one], **fields)
         record = self.grid.namespace.chunk(one.id)
         assert record is not None
-        self.assertEqual(record.replication, 5)
+        self.assertEqual(record.scheme.replicas, 5)
         self.assertEqual(self.grid.namespace.chunks_after(b"", 10), [record])
 
 

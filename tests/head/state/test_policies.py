@@ -213,7 +213,7 @@ class Replication(PolicyCase):
             self.grid.remove("/a/b", recursive=True)
             self.apply_all()
             kept = self.grid.namespace.chunk(chunk.id)
-            self.assertEqual(kept and kept.replication, 4)
+            self.assertEqual(kept and kept.scheme.replicas, 4)
             (thrown,) = self.grid.namespace.list_trash(0, 9)
             self.grid.once(restore_trash=wire.RestoreTrash(trash_id=thrown.id))
         self.apply_all()
