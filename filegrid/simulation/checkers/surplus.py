@@ -60,7 +60,7 @@ class ReadBack(Checker):
             corrupt = {name for name in there if self._is_long_corrupt(one.chunk, name)}
             # A replica that a fault destroyed since the last probe may have outlived the removal.
             kept = (had | there) - pruned - corrupt
-            wanted = min(one.scheme.replicas, wanted_before.get(chunk_id, one.replication))
+            wanted = min(one.scheme.replicas, wanted_before.get(chunk_id, one.scheme.replicas))
             if corrupt and len(kept) < wanted:
                 raise self.broken(
                     f"{chunk_id.hex()} went from {sorted(pruned)}, which left {len(kept)} of"
