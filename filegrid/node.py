@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import gc
 from collections.abc import Callable, Coroutine
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any, Protocol
 
 from twisted.application.service import Service
@@ -13,6 +14,7 @@ from twisted.python.failure import Failure
 
 from filegrid.config import Settings
 from filegrid.errors import GridError, NotPermitted
+from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity, Role
 from filegrid.monitor import Monitor, Watched
 from filegrid.net.credentials import Credentials
@@ -54,6 +56,8 @@ class NodeService(Service):
 
     :param open_node: opens the data folder and makes the node; it blocks.
     :param create: whether a missing data folder, or grid, may be made.
+    :param config: the configuration file, beside which the node remembers the heads. A node
+        without one remembers them beside its certificate.
     :raises GridError: one line: what is wrong, and what mends it.
     """
 
@@ -64,6 +68,7 @@ class NodeService(Service):
         open_node: Callable[[Opening], Node],
         *,
         create: bool,
+        config: str | Path | None = None,
     ) -> None:
         self._command = f"filegrid-{role.value}"
         self._settings = settings
@@ -80,6 +85,7 @@ class NodeService(Service):
                 str(settings.tls.certificate),
                 advice="name the right one in tls.certificate, or mend node.name",
             )
+        self._known_heads = KnownHeads.beside(config or settings.tls.certificate, identity.grid_id)
         if settings.gateway.shared_port == "no":
             check_port(settings.node.listen)
         monitor = settings.node.monitor
@@ -90,7 +96,7 @@ class NodeService(Service):
         from twisted.internet import reactor
 
         leave_lookups(reactor)  # type: ignore[arg-type]  # twistd's own
-        runtime = make_runtime(reactor, self._credentials)
+        runtime = replace(make_runtime(reactor, self._credentials), known_heads=self._known_heads)
         runtime.tracer.slow_seconds = self._settings.log.slow_seconds
         opening = Opening(
             runtime=runtime,

@@ -17,6 +17,7 @@ from typing import Protocol, TypeAlias, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IProtocol, IPushProducer, IReactorTime
 
+from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity
 from filegrid.monitoring.tracer import Tracer
 from filegrid.revocations import Revocations
@@ -268,6 +269,8 @@ class Runtime:
     """None where processes share no machine: bytes go over the network then."""
     revocations: Revocations = field(default_factory=Revocations)
     """Whom this process neither calls nor answers."""
+    known_heads: KnownHeads = field(default_factory=KnownHeads)
+    """The head addresses that were learned from the grid, also in earlier runs."""
     secret_bytes: Callable[[int], bytes] = secrets.token_bytes
     """So many that nobody can guess; :attr:`random` is not made for that."""
     more_threads: Callable[[], None] = lambda: None

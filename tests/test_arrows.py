@@ -47,7 +47,14 @@ ALLOWED: dict[str, set[str]] = {
     "config": {"client_config", "errors", "model", "schema"},
     "keys": {"model"},
     "revocations": {"errors", "model", "protocol/wire"},
-    "runtime": {"model", "monitoring", "revocations", "twisted"},  # Twisted's interfaces
+    "known_heads": set(),
+    "runtime": {
+        "known_heads",
+        "model",
+        "monitoring",
+        "revocations",
+        "twisted",
+    },  # Twisted's interfaces
     "trace": {"protocol/wire"},
     "descriptors": {"errors", "model"},
     "direct": {"runtime"},
@@ -65,7 +72,7 @@ ALLOWED: dict[str, set[str]] = {
     "start": {"", "descriptors", "errors", "model", "service_log", "twisted"},
     "options": {"config", "errors", "pid_file", "twisted"},
     "monitor": _WORDS | {"", "config", "http", "monitoring", "net", "runtime", "twisted"},
-    "node": _WORDS | {"config", "monitor", "net", "runtime", "start", "twisted"},
+    "node": _WORDS | {"config", "known_heads", "monitor", "net", "runtime", "start", "twisted"},
     "head/state": _WORDS | {"backup", "election", "formats", "revocations", "tickets"},
     "head/log": _RIM | {"datafolder", "election", "head/state"},
     "head/worker": {"net", "protocol/wire"},
@@ -86,6 +93,7 @@ ALLOWED: dict[str, set[str]] = {
         "config",
         "hashing",
         "keys",
+        "known_heads",
         "measure",
         "monitoring",
     },
@@ -100,7 +108,7 @@ ALLOWED: dict[str, set[str]] = {
     "mount": _WORDS | {"client", "net", "runtime", "twisted"},
     "simulation": _NODE
     | {"chunk", "client", "head", "head/log", "head/servers", "head/state", "health"}
-    | {"monitoring", "mount", "simulation/checkers"},
+    | {"known_heads", "monitoring", "mount", "simulation/checkers"},
     "simulation/checkers": _NODE
     | {"chunk", "client", "head", "head/recovery", "head/servers", "head/state", "simulation"},
     "": {"client", "errors"},

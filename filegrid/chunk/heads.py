@@ -14,6 +14,7 @@ from filegrid.errors import DuplicateName, GridError
 from filegrid.model import Address, Role
 from filegrid.net.calls import Method
 from filegrid.net.dial import Dialler, Diallers
+from filegrid.net.known_heads import remembered_heads
 from filegrid.net.link import Link
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -68,6 +69,7 @@ class HeadLinks:
         self._joining = Tasks("joining a head")
         dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=self)
         self._diallers = Diallers(dialler, addresses)
+        self._diallers.learn(remembered_heads(runtime))
 
     def start(self) -> None:
         self._diallers.start()

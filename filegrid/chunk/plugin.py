@@ -21,7 +21,13 @@ def make_service(options: Options) -> IService:
 
     :raises GridError: one line: what is wrong, and what mends it.
     """
-    return NodeService(Role.CHUNK, options.settings(), _open, create=bool(options["create"]))
+    return NodeService(
+        Role.CHUNK,
+        options.settings(),
+        _open,
+        create=bool(options["create"]),
+        config=options["config"],
+    )
 
 
 def _open(opening: Opening) -> ChunkServer:

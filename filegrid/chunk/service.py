@@ -30,6 +30,7 @@ from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.assembling import assemble
 from filegrid.net.calls import Caller, Handler, Method, answers, methods_of
 from filegrid.net.dial import DataPool, acceptor
+from filegrid.net.known_heads import remember_heads
 from filegrid.net.link import Link
 from filegrid.net.renewal import ask_heads
 from filegrid.net.revoked_list import RevokedList
@@ -237,6 +238,7 @@ class ChunkServer:
         await self._hear(request.order)
         self._heads.leads(caller.link)
         self._heads.learn(request.heads)
+        remember_heads(self._runtime, request.heads)
         if request.HasField("revoked"):
             self._revoked.heard(caller.link, request.revoked)
         if request.HasField("tickets"):

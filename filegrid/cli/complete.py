@@ -4,7 +4,7 @@ Nobody waits for a Tab as long as protobuf, Twisted and the client take to load.
 of its own, which needs nothing but Python. Commands and options are in `commands.json`, which `make
 reference` writes. For paths in the grid it sends a head the few bytes that a listing takes.
 """
-# ruff: noqa: PTH110, PTH111, PTH118, PTH120  # pathlib takes 7 ms to load
+# ruff: noqa: PTH110, PTH111, PTH113, PTH118, PTH120  # pathlib takes 7 ms to load
 
 from __future__ import annotations
 
@@ -22,6 +22,9 @@ from typing import Any
 
 PATIENCE_SECONDS = 1.0
 """After which the shell goes on without us, whatever we wait for."""
+
+CONNECT_SECONDS = 0.25
+"""For one head, so that an unreachable machine leaves time to ask the others."""
 
 FILES = "files"
 """What the first line says where files of this machine may stand there, too."""
@@ -109,7 +112,7 @@ def split(line: str) -> list[str]:
 # The protocol, as far as one question needs it: protos/ has the numbers, and a test compares them.
 
 HELLO, CALL, REPLY = 1, 2, 3  # of a frame
-VERSION, GRID, ROLE, NAME = 1, 2, 3, 4  # of a hello
+VERSION, GRID, ROLE, NAME, WANTS_HEADS = 1, 2, 3, 4, 601  # of a hello
 CALL_ID, TIMEOUT, LIST = 1, 2, 19  # of a call
 PATH, AFTER, LIMIT = 1, 2, 3  # of a list
 LISTING, FAULT = 11, 2  # of a reply
@@ -175,13 +178,14 @@ def first(data: bytes, number: int) -> Any:
 def list_grid(grid: str, folder: str, start: str) -> list[str]:
     """Names that begin so, folders with a slash behind them; none where the grid is away."""
     try:
-        config, tls = settings(config_file(grid))
+        file = config_file(grid)
+        config, tls = settings(file)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False  # only the grid's own authority is trusted
         context.load_verify_locations(tls["authority"])
         context.load_cert_chain(tls["certificate"])
         question = questions(text_of(tls["certificate"]), folder, start)
-        heads = list(config["grid"]["heads"])
+        heads = [*config["grid"]["heads"], *known_heads(file, config["grid"]["id"])]
         for _ in range(2 * len(heads)):
             answer = ask(heads[0], context, question)
             if answer is not None and (listing := first(answer, LISTING)) is not None:
@@ -199,6 +203,15 @@ def config_file(grid: str | None) -> str:
     if not told and os.path.exists("grid.toml"):
         return "grid.toml"
     return os.path.expanduser(told or "~/.config/filegrid/grid.toml")
+
+
+def known_heads(config: str, grid_id: str) -> list[str]:
+    """Return the remembered head addresses, which `filegrid.known_heads` writes."""
+    folder = os.path.dirname(os.path.realpath(config))
+    state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
+    places = folder, os.path.join(state, "filegrid", "heads", folder.lstrip("/"))
+    files = [os.path.join(place, f"{grid_id}.heads") for place in places]
+    return [head for file in files if os.path.isfile(file) for head in text_of(file).split()]
 
 
 def settings(file: str) -> tuple[dict[str, Any], dict[str, str]]:
@@ -227,11 +240,11 @@ def questions(certificate: str, folder: str, start: str) -> bytes:
     return framed(hello(uri)) + framed(call(LIST, wanted, PATIENCE_SECONDS))
 
 
-def hello(holder: str) -> bytes:
+def hello(holder: str, *, wants_heads: bool = False) -> bytes:
     """:param holder: the address in our certificate."""
     grid, role, name = holder.removeprefix("filegrid://").split("/")
     said = field(VERSION, 1) + field(GRID, grid) + field(ROLE, ROLES[role]) + field(NAME, name)
-    return field(HELLO, said)
+    return field(HELLO, said + field(WANTS_HEADS, 1) if wants_heads else said)
 
 
 def call(request: int, wanted: bytes, patience_seconds: float) -> bytes:
@@ -258,7 +271,8 @@ def ask(head: str, context: ssl.SSLContext, question: bytes) -> bytes | None:
     """Its reply; None where it cannot be reached."""
     host, _, port = head.rpartition(":")
     try:
-        plain = socket.create_connection((host.strip("[]"), int(port)), PATIENCE_SECONDS)
+        plain = socket.create_connection((host.strip("[]"), int(port)), CONNECT_SECONDS)
+        plain.settimeout(PATIENCE_SECONDS)
         with context.wrap_socket(plain) as tls, tls.makefile("rb") as stream:
             if "/head/" not in str(tls.getpeercert()):  # somebody else of the grid
                 return None

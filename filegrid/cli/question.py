@@ -18,8 +18,20 @@ from socket import create_connection, socket
 from threading import Thread
 from typing import Any, TypeAlias
 
-from filegrid.cli.complete import FAULT, LEADER, REPLY, call, first, framed, hello, settings
+from filegrid.cli.complete import (
+    CALL,
+    FAULT,
+    LEADER,
+    REPLY,
+    call,
+    fields,
+    first,
+    framed,
+    hello,
+    settings,
+)
 from filegrid.errors import Blame, GridError, from_fault
+from filegrid.known_heads import KnownHeads
 
 PATIENCE_SECONDS = 1.0
 """A head that leads and has work to do answers within this; the client waits for others."""
@@ -41,6 +53,9 @@ MAX_REPLY_BYTES = 4 * 1024 * 1024
 BLOCK_BYTES = 64 * 1024
 MAX_CHUNK_BYTES = 1024**3
 """As :mod:`filegrid.client_config` has them."""
+
+CURRENT_HEADS = 600
+"""The field of a call in which a head sends the addresses of the current heads."""
 
 Address: TypeAlias = tuple[str, int]
 """Host and port."""
@@ -68,9 +83,11 @@ class Questions:
                 _check(config)
             if not (holder.startswith(grid) and _lasts(own)):
                 raise Unusual
-            self._hello = framed(hello(holder))
+            self._hello = framed(hello(holder, wants_heads=True))
             self._heads_begin = f"{grid}head/"
-            self._heads = [_address(head) for head in said["grid"]["heads"]]
+            self._known_heads = KnownHeads.beside(config, said["grid"]["id"])
+            heads = [*said["grid"]["heads"], *self._known_heads.addresses]
+            self._heads = list(dict.fromkeys(map(_address, heads)))
             self._context = _context(tls["certificate"], tls["authority"])
             wanted_seconds = timeout_seconds or said.get("client", {}).get("timeout_seconds", 30)
             self._patience_seconds = min(PATIENCE_SECONDS, wanted_seconds / 2)
@@ -131,9 +148,18 @@ class Questions:
             length = int.from_bytes(_receive(self._link, 4, deadline_at), "big")
             if length > MAX_REPLY_BYTES:
                 raise ValueError
-            reply: bytes | None = first(_receive(self._link, length, deadline_at), REPLY)
+            frame = _receive(self._link, length, deadline_at)
+            reply: bytes | None = first(frame, REPLY)
             if reply is not None:
                 return reply
+            if heads := first(first(frame, CALL) or b"", CURRENT_HEADS):
+                self._remember(heads)
+
+    def _remember(self, heads: bytes) -> None:
+        """Store the addresses of a ``CurrentHeads`` message, if a file can be written."""
+        addresses = [value for number, value in fields(heads) if number == 1]
+        with suppress(OSError):
+            self._known_heads.update(one.decode() for one in addresses if isinstance(one, bytes))
 
     def _connect(self, head: Address, deadline_at: float) -> ssl.SSLSocket:
         plain = _dial(head, deadline_at)

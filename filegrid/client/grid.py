@@ -34,6 +34,7 @@ from filegrid.client.tracing import traced
 from filegrid.client.upload import StreamUpload
 from filegrid.client_config import find_client_config, load_client
 from filegrid.errors import GridError, InvalidRequest, WrongGrid
+from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity
 from filegrid.net.credentials import Credentials
 from filegrid.net.dial import CONNECT_SECONDS, DataPool
@@ -127,7 +128,8 @@ class GridClient(Names, Supervision):
                 str(file),
                 advice="take the configuration and the certificate of one grid",
             )
-        runtime = make_runtime(reactor, credentials)
+        known_heads = KnownHeads.beside(file, settings.grid.id)
+        runtime = replace(make_runtime(reactor, credentials), known_heads=known_heads)
         client = cls(
             runtime,
             credentials.identity,

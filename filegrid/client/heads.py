@@ -17,8 +17,10 @@ from filegrid.errors import (
     UnsupportedVersion,
     WrongGrid,
 )
-from filegrid.model import Address, Role
+from filegrid.model import HEADS, Address, Role
+from filegrid.net.calls import Caller, NoService, answers, methods_of
 from filegrid.net.dial import Dialler, Diallers
+from filegrid.net.known_heads import remember_heads, remembered_heads
 from filegrid.net.link import Link
 from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import Runtime
@@ -30,7 +32,7 @@ LOOK_SECONDS = 0.25
 _TURNED_AWAY = (NotPermitted, WrongGrid, UnsupportedVersion)
 
 
-class Heads:
+class Heads(NoService):
     """Keeps a link to every head, and remembers which one answered last.
 
     :ivar waits: calls under way whose answers may take long.
@@ -41,8 +43,10 @@ class Heads:
     ) -> None:
         self.waits = 0
         self._runtime = runtime
-        dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello)
+        self.methods = methods_of(self)
+        dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=self)
         self._diallers = Diallers(dialler, addresses)  # the best one first
+        self._diallers.learn(remembered_heads(runtime))
 
     def start(self) -> None:
         self._diallers.start()
@@ -110,6 +114,14 @@ class Heads:
     def add(self, addresses: Iterable[str]) -> None:
         """Heads that were added to the grid since this client was configured."""
         self._diallers.learn(map(Address.parse, addresses))
+
+    @answers(HEADS, frame_pb2.CurrentHeads)
+    async def _current_heads(
+        self, caller: Caller, request: frame_pb2.CurrentHeads
+    ) -> frame_pb2.Done:
+        self.add(request.addresses)
+        remember_heads(self._runtime, request.addresses)
+        return frame_pb2.Done()
 
     async def _any_up(self, seconds: float) -> None:
         up: Deferred[None] = Deferred()

@@ -90,7 +90,7 @@ class Session:
         self.runtime = runtime
         self.timeout_seconds = timeout_seconds
         self._elapsed_seconds = elapsed_seconds or runtime.clock.seconds
-        self._heads = Heads(runtime, heads, lambda: hello_of(identity))
+        self._heads = Heads(runtime, heads, lambda: hello_of(identity, wants_heads=True))
         self._bundles = Bundles(runtime)
         self._acting_for = ""
         self._current: OpenedSession | None = None

@@ -10,6 +10,7 @@ from filegrid.config import Settings
 from filegrid.datafolder import BEGIN_ANEW, DataFolder
 from filegrid.disk import read_settled
 from filegrid.errors import GridError, IntegrityError, InvalidRequest
+from filegrid.head.addresses import other_heads
 from filegrid.head.disk_space import give_back
 from filegrid.head.log import damage
 from filegrid.head.log.catching_up import finish
@@ -20,6 +21,7 @@ from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.service import Head
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Identity
+from filegrid.net.known_heads import remembered_heads
 from filegrid.runtime import Disk, Runtime
 
 MAX_WAL_BYTES = 128 * 1024 * 1024
@@ -74,14 +76,8 @@ def open_head(
                 folder.path,
                 advice=BEGIN_ANEW,
             )
-        is_somebodys = settings.other_heads or create or _has_voters(log, namespace)
-    if not is_somebodys:
-        raise InvalidRequest(
-            "there is no grid in this head's data, and no other head to learn it from",
-            folder.path,
-            advice="mount its disk, or restore the grid of what is left (docs/backup.md); --create"
-            " makes another one, without files",
-        )
+        if not _has_voters(log, namespace):
+            _check_empty_start(runtime, settings, folder, create=create)
     ballots = BallotFile(runtime.disk, folder.within("ballot"))
     return head(
         runtime,
@@ -96,6 +92,31 @@ def open_head(
         on_fatal=end,
         certificate_expires_ms=certificate_expires_ms,
     )
+
+
+def _check_empty_start(
+    runtime: Runtime, settings: Settings, folder: DataFolder, *, create: bool
+) -> None:
+    """Check that a head without data can either join its grid or safely create it (R1).
+
+    :raises InvalidRequest: if it can do neither.
+    """
+    if create:
+        learned = [one for one in remembered_heads(runtime) if not one.is_same(settings.address)]
+        if learned:
+            raise InvalidRequest(
+                f"this grid already exists and has other heads ({', '.join(map(str, learned))})",
+                folder.path,
+                advice="start this head without --create, and it will rejoin them; if all heads"
+                " are lost, restore the grid (docs/backup.md)",
+            )
+    elif not other_heads(runtime, settings):
+        raise InvalidRequest(
+            "the data folder holds no grid, and no other head is known",
+            folder.path,
+            advice="mount its disk, list the other heads in node.heads, or restore the grid"
+            " (docs/backup.md); for the first start of a new grid, see docs/install.md",
+        )
 
 
 def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Namespace:

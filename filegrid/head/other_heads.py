@@ -24,6 +24,7 @@ from filegrid.model import Address
 from filegrid.net.council import Council
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
+from filegrid.protocol.wire.values_pb2 import AddHead
 from filegrid.runtime import Runtime
 
 HAND_OVER_SECONDS = 1.0
@@ -87,6 +88,7 @@ class OtherHeads:
         """One step towards the heads that are to vote, safe as
         :mod:`filegrid.head.state.membership` argues. None is begun before the one before is
         committed (R7)."""
+        await self._record_addresses()
         if self._log.configuration_index > self._log.commit_index:
             return
         me, voters = self._council.me, self._log.voters
@@ -111,6 +113,19 @@ class OtherHeads:
                 await self.hand_over(target)
             except GridError as error:
                 _log.warn("a head that is to be removed still leads: {error}", error=error)
+
+    async def _record_addresses(self) -> None:
+        """Log the address of a head that has returned after a restore, so that all learn it."""
+        reached = {member.name: address for member, address in self._council.linked()}
+        reached[self._council.me.name] = self._address
+        for head in self._namespace.heads():
+            if head.wanted and not head.address and head.name in reached:
+                change = AddHead(name=head.name, address=str(reached[head.name]))
+                try:
+                    await self._ledger.propose(journal.Command(add_head=change))
+                except GridError as error:
+                    _log.warn("could not log where {name} is: {error}", name=head.name, error=error)
+                return  # the next call sees removals that were logged meanwhile
 
     def _is_ready(self, member: Member) -> bool:
         matched = self._shipping.matched(member)
@@ -209,6 +224,17 @@ class OtherHeads:
                     lacking[member.name] = f"{servers} of {of} chunk servers have joined it"
         return lacking
 
+    def missing(self) -> Iterator[str]:
+        """Describe each head that should vote, has no vote yet and cannot be reached."""
+        present = {one.name for one in self._log.voters}
+        present |= {member.name for member, _ in self._council.linked()}
+        for head in self._namespace.heads():
+            if head.wanted and head.name not in present:
+                fact = (
+                    "was added and has no vote" if head.address else "is missing since the restore"
+                )
+                yield (f"{head.name} {fact}: start it, or run 'filegrid heads remove {head.name}'")
+
     def certificate_expiries(self) -> list[tuple[str, int]]:
         """When those of all heads expire, in milliseconds since 1970; 0 where unknown."""
         own = self._council.me.name, self._certificate_expires_ms()
@@ -236,7 +262,8 @@ class OtherHeads:
             if not one.wanted or one.name in voters:
                 continue
             if one.name not in linked:
-                yield f"{one.name} was added and cannot be reached at {one.address}"
+                if one.address:
+                    yield f"{one.name} was added and cannot be reached at {one.address}"
             elif away := sorted(voters - linked - {self._council.me.name}):
                 yield (
                     f"{one.name} was added and gets no vote before {', '.join(away)} can be"

@@ -15,6 +15,7 @@ from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest
+from filegrid.head.addresses import HeadAddresses, other_heads
 from filegrid.head.context import HeadContext
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.fitting import cut
@@ -34,7 +35,7 @@ from filegrid.head.servers.hearing import heard
 from filegrid.head.standby import Standby
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.verdicts import HealthVerdicts
-from filegrid.model import CLIENTS, HEADS, OPERATORS, Address, Epoch, Identity, Role
+from filegrid.model import CLIENTS, HEADS, OPERATORS, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.calls import Caller, Method, answers
 from filegrid.net.council import Council, incarnate
@@ -123,7 +124,7 @@ class Head:
             me=me,
             role=Role.HEAD,
             member_of=incarnate,
-            others=settings.other_heads,
+            others=other_heads(runtime, settings),
             hello=self._hello,
             service=self._rollback,
             ballots=ballots,
@@ -175,6 +176,14 @@ class Head:
             guard=self._guard,
             certificate_expires_ms=certificate_expires_ms,
             clients=self._clients,
+        )
+        self._addresses = HeadAddresses(
+            runtime,
+            settings.address,
+            namespace=namespace,
+            log=self._log,
+            council=self._council,
+            roster=self._roster,
         )
         self.methods = self._methods()
         self._loops = [
@@ -285,12 +294,14 @@ class Head:
         if link.peer.role is Role.HEAD:
             self._rollback.link_up(link)
         self._links[link] = None
+        self._addresses.link_up(link)
 
     def link_down(self, link: Link, error: GridError) -> None:
         self._links.pop(link, None)
         self._rollback.link_down(link, error)
         self._verdicts.link_down(link)
         self._roster.link_down(link)
+        self._addresses.link_down(link)
 
     def _hello(self) -> frame_pb2.Hello:
         return hello_of(
@@ -298,6 +309,7 @@ class Head:
             incarnation=self._folder.incarnation,
             boot_count=self._folder.boot_count,
             on_disk=self._on_disk,
+            address=str(self._settings.address),
         )
 
     # Its part among the heads, as the council tells it.
@@ -433,28 +445,10 @@ class Head:
         self._disk_space.turn()
         self._ahead.turn()
         self._revoked.look()
-        self._look_for_heads()
+        self._addresses.tick()
         self._standby.claim()
         # Files are written all the time, and those who work for the leader judge only what was
         # looked at. Before a server is called drained that must be everything.
         self._redundancy.look(at_all=bool(self._registry.leaving))
         if self._leadership is not None:
             self._leadership.housekeep()
-
-    def _look_for_heads(self) -> None:
-        """Dial heads that were added, and tell those who dial us of them.
-
-        Also one that is to be removed, as long as it votes: no majority may be there without it.
-        """
-        voting = {voter.name for voter in self._log.voters}
-        heads = {
-            one.name: one.address
-            for one in self._namespace.heads()
-            if one.wanted or one.name in voting
-        }
-        # Before anything is applied again after a crash, a vote may be needed of one of these.
-        heads |= {name: at for name, at in self._log.added.items() if name in voting}
-        added = [address for address in heads.values() if address]
-        self._roster.learn_heads(added)
-        own = self._settings.address
-        self._council.learn(one for text in added if not (one := Address.parse(text)).is_same(own))

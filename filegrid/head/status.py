@@ -174,9 +174,11 @@ class StatusReport:
             *self._shortages(),
             *self._together(),
             *self._absent(),
+            *self._other_heads.missing(),
             *self._apart(),
             *self._full(),
         ]
+        because = because or [*self._too_few_servers()]  # the reasons above are more specific
         if any(left == 0 for left, _, _ in self._redundancy.deficits.groups()):
             return "red", because
         if not because and not self._redundancy.settled:
@@ -189,6 +191,14 @@ class StatusReport:
         taking = [*self._capacity.candidates(), *self._capacity.candidates(suspect=True)]
         roomy = sum(one.has_room(self._grid.chunk_bytes) for one in taking)
         return roomy >= self._min_replicas and not self._other_heads.lack_room
+
+    def _too_few_servers(self) -> Iterator[str]:
+        count = len(self._capacity.candidates())
+        if count < self._min_replicas:
+            yield (
+                f"too few chunk servers accept writes ({count} of {self._min_replicas} required):"
+                " add one with 'filegrid invite chunk NAME'"
+            )
 
     def _full(self) -> Iterator[str]:
         if self._other_heads.lack_room:

@@ -19,7 +19,9 @@ def make_service(options: Options) -> IService:
 
     :raises GridError: one line: what is wrong, and what mends it.
     """
-    return NodeService(Role.HEALTH, options.settings(), _open, create=False)
+    return NodeService(
+        Role.HEALTH, options.settings(), _open, create=False, config=options["config"]
+    )
 
 
 def _open(opening: Opening) -> HealthNode:

@@ -16,6 +16,7 @@ from filegrid.model import Address, Role
 from filegrid.net.calls import Service
 from filegrid.net.council import incarnate
 from filegrid.net.dial import Dialler, Diallers
+from filegrid.net.known_heads import remember_heads, remembered_heads
 from filegrid.net.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import frame_pb2
@@ -58,6 +59,7 @@ class Probing:
         revoked: Callable[[Link, int], None],
         timeout_seconds: float,
     ) -> None:
+        self._runtime = runtime
         self._clock = runtime.clock
         self._heard = heard
         self._revoked = revoked
@@ -66,6 +68,7 @@ class Probing:
         self._asked: WeakKeyDictionary[Link, _Asked] = WeakKeyDictionary()
         dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=service)
         self._diallers = Diallers(dialler, heads)
+        self._diallers.learn(remembered_heads(runtime))
 
     def start(self) -> None:
         self._diallers.start()
@@ -105,6 +108,8 @@ class Probing:
             asked.misses = 0
             self._heard(_answer(link, answer))
             self._diallers.learn(map(Address.parse, answer.heads))
+            if answer.serves:
+                remember_heads(self._runtime, answer.heads)
             if answer.HasField("revoked"):
                 self._revoked(link, answer.revoked)
         finally:

@@ -23,6 +23,7 @@ from filegrid.net.authority import Certificate
 from filegrid.net.certificates import SKEW, key_to_pem, to_pem, to_point
 from filegrid.net.credentials import Credentials
 from filegrid.net.dial import dial
+from filegrid.net.known_heads import remembered_heads
 from filegrid.net.tasks import Loop, Tasks
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.wire import frame_pb2
@@ -137,7 +138,7 @@ async def ask_heads(
     :raises GridError: what it says.
     """
     trouble = Unavailable("no head is configured")
-    left = [*heads]
+    left = list(dict.fromkeys([*heads, *remembered_heads(runtime)]))
     for address in left:  # which grows where a head names a leader that was not configured
         try:
             link = await dial(runtime, address, plane=Plane.CONTROL, role=Role.HEAD, hello=hello)

@@ -83,7 +83,7 @@ def tags_by_type(oneof: OneofDescriptor) -> dict[str, bytes]:
     }
 
 
-TOLD = frozenset({"elect", "probe", "changes"})
+TOLD = frozenset({"elect", "probe", "changes", "current_heads"})
 """What may be said without waiting for an answer. Who does that has no number of calls in flight
 that could grow too large, so only what is handled at once belongs here."""
 

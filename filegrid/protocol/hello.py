@@ -16,10 +16,14 @@ def hello_of(
     boot_count: int = 0,
     on_disk: wire.OnDisk | None = None,
     obeyed: tuple[int, int] = (0, 0),
+    address: str = "",
+    wants_heads: bool = False,
 ) -> wire.Hello:
     """What a node with this certificate says first.
 
     :param obeyed: the highest lineage and epoch whose orders a chunk server took.
+    :param address: where a head listens.
+    :param wants_heads: whether a client asks for the addresses of the current heads.
     """
     return wire.Hello(
         protocol_version=PROTOCOL_VERSION,
@@ -35,4 +39,6 @@ def hello_of(
         release=__version__,
         log_level=LATEST,
         shows_life=True,
+        address=address,
+        wants_heads=wants_heads,
     )

@@ -8,6 +8,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Callable, Coroutine, Mapping
+from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
@@ -27,6 +28,7 @@ from filegrid.head.log.journal import LogSizes
 from filegrid.head.opening import open_head
 from filegrid.head.service import Head
 from filegrid.health.service import HealthNode, open_health_node
+from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Chunk, Identity, Peer, Role
 from filegrid.monitoring.tracer import Tracer
 from filegrid.runtime import Runtime
@@ -78,6 +80,7 @@ class Machine:
     :ivar work_seconds: what a piece of its blocking work takes at least.
     :ivar wall_offset_seconds: of what it believes the date to be.
     :ivar is_first_release: whether a head runs that release from its next start on.
+    :ivar known_heads: stored beside its configuration, so it survives the loss of the data disk.
     """
 
     def __init__(self, grid: SimulatedGrid, identity: Identity, settings: Settings) -> None:
@@ -91,6 +94,7 @@ class Machine:
         self.work_seconds = 0.0
         self.wall_offset_seconds = 0.0
         self.is_first_release = False
+        self.known_heads = KnownHeads()
         self._grid = grid
         self._clock: ProcessClock | None = None
         self._threads: SimulatedThreads | None = None
@@ -127,6 +131,7 @@ class Machine:
             work_seconds=lambda: self.work_seconds,
             wall_offset=lambda: self.wall_offset_seconds,
         )
+        runtime = replace(runtime, known_heads=self.known_heads)
         assert isinstance(runtime.clock, ProcessClock)
         assert isinstance(runtime.threads, SimulatedThreads)
         self._clock, self._threads = runtime.clock, runtime.threads

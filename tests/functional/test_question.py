@@ -18,6 +18,7 @@ from filegrid.cli.complete import PATH, field
 from filegrid.cli.glance import NODE, STAT
 from filegrid.cli.question import Questions, Unusual
 from filegrid.errors import Busy, NoSuchPath, NotLeader
+from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity, Role
 from filegrid.net.dial import acceptor
 from filegrid.net.tls import TlsNetwork
@@ -94,6 +95,15 @@ class QuestionTests(HeadCase):
         other, nobody = await self.listen(point), Address("127.0.0.1", 1)
         for heads in ([leader], [other], [nobody, leader], [nobody, other]):
             self.assertEqual((await self.ask(*heads)).size, 7)
+
+    async def test_remembered_head(self) -> None:
+        """The leader is found although the configuration lists only a head that is down."""
+        leader = await self.listen(lambda request: Node(path="/a", size=7))
+        config = self.config(Address("127.0.0.1", 1))
+        KnownHeads.beside(config, GRID_ID).update([str(leader)])
+        questions = Questions(config)
+        self.addCleanup(questions.close)
+        self.assertEqual(Node.FromString(await deferToThread(questions.ask, *ASKED)).size, 7)
 
     async def test_refused(self) -> None:
         """What the leader has against the request is the answer."""

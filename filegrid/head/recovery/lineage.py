@@ -33,7 +33,9 @@ LOG = "log"
 
 _PIECE_BYTES = 1024 * 1024
 _FOUNDING_BYTES = 16
-_DROP_HEADS = "DELETE FROM heads"
+_EXPECT_VOTERS = "INSERT OR IGNORE INTO heads SELECT name, '', 1 FROM voters WHERE name <> ?"
+_DROP_REMOVED_HEADS = "DELETE FROM heads WHERE NOT wanted"
+_FORGET_ADDRESSES = "UPDATE heads SET address = ''"
 _DROP_VOTERS = "DELETE FROM voters"
 _ADD_VOTER = "INSERT INTO voters VALUES (?, ?)"
 _DROP_INVITATIONS = "DELETE FROM invitations"
@@ -124,7 +126,11 @@ def _rename(database: sqlite3.Connection, birth: Birth, incarnation: bytes) -> R
     for session in all_sessions(database):
         contents.end_uploads(session)
         sessions.end(session)
-    database.execute(_DROP_HEADS)  # those of the old lineage: they are lost
+    # The other heads are expected back by name, without votes (R2). Their addresses are dropped,
+    # so that a trial restore never dials the live grid or sends its clients there.
+    database.execute(_EXPECT_VOTERS, (birth.name,))
+    database.execute(_DROP_REMOVED_HEADS)
+    database.execute(_FORGET_ADDRESSES)
     database.execute(_DROP_VOTERS)
     database.execute(_ADD_VOTER, (birth.name, incarnation))
     database.execute(_DROP_INVITATIONS)  # they may have been used since, or their makers revoked

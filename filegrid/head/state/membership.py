@@ -43,7 +43,8 @@ CAUGHT_UP_ENTRIES = 1000
 class RegisteredHead:
     """What an operator said of a head; of those in everybody's configuration nothing need be said.
 
-    :ivar address: HOST:PORT; empty of one that was only ever configured.
+    :ivar address: HOST:PORT; empty if the head was only ever configured, or has not returned since
+        a restore.
     :ivar wanted: false once it was removed.
     """
 

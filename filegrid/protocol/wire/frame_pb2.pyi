@@ -79,6 +79,8 @@ class Hello(_message.Message):
     LOG_LEVEL_FIELD_NUMBER: _builtins.int
     NEWEST_VERSION_FIELD_NUMBER: _builtins.int
     SHOWS_LIFE_FIELD_NUMBER: _builtins.int
+    ADDRESS_FIELD_NUMBER: _builtins.int
+    WANTS_HEADS_FIELD_NUMBER: _builtins.int
     protocol_version: _builtins.int
     """the oldest that the sender speaks"""
     grid_id: _builtins.str
@@ -97,6 +99,10 @@ class Hello(_message.Message):
     """of the protocol that the sender speaks; 0: as protocol_version"""
     shows_life: _builtins.bool
     """in every short while in which a call is under way on a data connection"""
+    address: _builtins.str
+    """of a head: where it listens"""
+    wants_heads: _builtins.bool
+    """of a client: it understands CurrentHeads"""
     @_builtins.property
     def on_disk(self) -> Global___OnDisk:
         """of a head"""
@@ -117,14 +123,40 @@ class Hello(_message.Message):
         log_level: _builtins.int = ...,
         newest_version: _builtins.int = ...,
         shows_life: _builtins.bool = ...,
+        address: _builtins.str = ...,
+        wants_heads: _builtins.bool = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["on_disk", b"on_disk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["boot_count", b"boot_count", "epoch", b"epoch", "grid_id", b"grid_id", "incarnation", b"incarnation", "lineage", b"lineage", "log_level", b"log_level", "name", b"name", "newest_version", b"newest_version", "on_disk", b"on_disk", "protocol_version", b"protocol_version", "release", b"release", "role", b"role", "shows_life", b"shows_life"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["address", b"address", "boot_count", b"boot_count", "epoch", b"epoch", "grid_id", b"grid_id", "incarnation", b"incarnation", "lineage", b"lineage", "log_level", b"log_level", "name", b"name", "newest_version", b"newest_version", "on_disk", b"on_disk", "protocol_version", b"protocol_version", "release", b"release", "role", b"role", "shows_life", b"shows_life", "wants_heads", b"wants_heads"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
 Global___Hello: _TypeAlias = Hello  # noqa: Y015
+
+@_typing.final
+class CurrentHeads(_message.Message):
+    """Sent by a head after HELLO and whenever the list changes. It has no reply."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ADDRESSES_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
+        """of the heads that were added since the grid was configured"""
+
+    def __init__(
+        self,
+        *,
+        addresses: _abc.Iterable[_builtins.str] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["addresses", b"addresses"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___CurrentHeads: _TypeAlias = CurrentHeads  # noqa: Y015
 
 @_typing.final
 class OnDisk(_message.Message):
@@ -196,6 +228,7 @@ class Call(_message.Message):
     SET_GRANT_FIELD_NUMBER: _builtins.int
     LIST_GRANTS_FIELD_NUMBER: _builtins.int
     LIST_KEYS_FIELD_NUMBER: _builtins.int
+    CURRENT_HEADS_FIELD_NUMBER: _builtins.int
     ELECT_FIELD_NUMBER: _builtins.int
     APPEND_ENTRIES_FIELD_NUMBER: _builtins.int
     INSTALL_STATE_FIELD_NUMBER: _builtins.int
@@ -313,6 +346,10 @@ class Call(_message.Message):
     def list_grants(self) -> _head_pb2.ListGrants: ...
     @_builtins.property
     def list_keys(self) -> _head_pb2.ListKeys: ...
+    @_builtins.property
+    def current_heads(self) -> Global___CurrentHeads:
+        """to a client, from a head"""
+
     @_builtins.property
     def elect(self) -> _election_pb2.ElectionMessage:
         """among heads"""
@@ -470,6 +507,7 @@ class Call(_message.Message):
         set_grant: _values_pb2.SetGrant | None = ...,
         list_grants: _head_pb2.ListGrants | None = ...,
         list_keys: _head_pb2.ListKeys | None = ...,
+        current_heads: Global___CurrentHeads | None = ...,
         elect: _election_pb2.ElectionMessage | None = ...,
         append_entries: _replication_pb2.AppendEntries | None = ...,
         install_state: _replication_pb2.InstallState | None = ...,
@@ -518,11 +556,11 @@ class Call(_message.Message):
         remove_share: _access_pb2.RemoveShare | None = ...,
         list_shares: _access_pb2.ListShares | None = ...,
     ) -> None: ...
-    _HasFieldArgType: _TypeAlias = _typing.Literal["add_head", b"add_head", "add_key", b"add_key", "add_share", b"add_share", "allocate", b"allocate", "append_entries", b"append_entries", "assemble", b"assemble", "begin_backup", b"begin_backup", "change_many", b"change_many", "changes", b"changes", "close_session", b"close_session", "complain", b"complain", "copy_chunks", b"copy_chunks", "copy_file", b"copy_file", "delegate", b"delegate", "discard_chunks", b"discard_chunks", "discard_unknown", b"discard_unknown", "drain", b"drain", "elect", b"elect", "empty_trash", b"empty_trash", "end_backup", b"end_backup", "enroll", b"enroll", "fetch_chunks", b"fetch_chunks", "get_events", b"get_events", "get_history", b"get_history", "get_signing_key", b"get_signing_key", "get_status", b"get_status", "hand_over", b"hand_over", "hear_servers", b"hear_servers", "heartbeat", b"heartbeat", "inspect_chunks", b"inspect_chunks", "install_state", b"install_state", "inventory", b"inventory", "invite", b"invite", "join", b"join", "keep_session", b"keep_session", "leave", b"leave", "lend_chunk", b"lend_chunk", "list", b"list", "list_access_keys", b"list_access_keys", "list_deficits", b"list_deficits", "list_grants", b"list_grants", "list_keys", b"list_keys", "list_policies", b"list_policies", "list_revoked", b"list_revoked", "list_shares", b"list_shares", "list_trash", b"list_trash", "make_folder", b"make_folder", "manifest", b"manifest", "once", b"once", "open_file", b"open_file", "open_many", b"open_many", "open_session", b"open_session", "probe", b"probe", "publish", b"publish", "reach_servers", b"reach_servers", "read_backup", b"read_backup", "read_chunk", b"read_chunk", "remove", b"remove", "remove_head", b"remove_head", "remove_key", b"remove_key", "remove_share", b"remove_share", "rename", b"rename", "renew", b"renew", "repair_now", b"repair_now", "request", b"request", "restore_trash", b"restore_trash", "revoke", b"revoke", "set_attributes", b"set_attributes", "set_grant", b"set_grant", "set_policy", b"set_policy", "stage_chunks", b"stage_chunks", "start_balance", b"start_balance", "stat", b"stat", "stat_many", b"stat_many", "store_chunks", b"store_chunks", "what_if", b"what_if", "write_chunk", b"write_chunk"]  # noqa: Y015
+    _HasFieldArgType: _TypeAlias = _typing.Literal["add_head", b"add_head", "add_key", b"add_key", "add_share", b"add_share", "allocate", b"allocate", "append_entries", b"append_entries", "assemble", b"assemble", "begin_backup", b"begin_backup", "change_many", b"change_many", "changes", b"changes", "close_session", b"close_session", "complain", b"complain", "copy_chunks", b"copy_chunks", "copy_file", b"copy_file", "current_heads", b"current_heads", "delegate", b"delegate", "discard_chunks", b"discard_chunks", "discard_unknown", b"discard_unknown", "drain", b"drain", "elect", b"elect", "empty_trash", b"empty_trash", "end_backup", b"end_backup", "enroll", b"enroll", "fetch_chunks", b"fetch_chunks", "get_events", b"get_events", "get_history", b"get_history", "get_signing_key", b"get_signing_key", "get_status", b"get_status", "hand_over", b"hand_over", "hear_servers", b"hear_servers", "heartbeat", b"heartbeat", "inspect_chunks", b"inspect_chunks", "install_state", b"install_state", "inventory", b"inventory", "invite", b"invite", "join", b"join", "keep_session", b"keep_session", "leave", b"leave", "lend_chunk", b"lend_chunk", "list", b"list", "list_access_keys", b"list_access_keys", "list_deficits", b"list_deficits", "list_grants", b"list_grants", "list_keys", b"list_keys", "list_policies", b"list_policies", "list_revoked", b"list_revoked", "list_shares", b"list_shares", "list_trash", b"list_trash", "make_folder", b"make_folder", "manifest", b"manifest", "once", b"once", "open_file", b"open_file", "open_many", b"open_many", "open_session", b"open_session", "probe", b"probe", "publish", b"publish", "reach_servers", b"reach_servers", "read_backup", b"read_backup", "read_chunk", b"read_chunk", "remove", b"remove", "remove_head", b"remove_head", "remove_key", b"remove_key", "remove_share", b"remove_share", "rename", b"rename", "renew", b"renew", "repair_now", b"repair_now", "request", b"request", "restore_trash", b"restore_trash", "revoke", b"revoke", "set_attributes", b"set_attributes", "set_grant", b"set_grant", "set_policy", b"set_policy", "stage_chunks", b"stage_chunks", "start_balance", b"start_balance", "stat", b"stat", "stat_many", b"stat_many", "store_chunks", b"store_chunks", "what_if", b"what_if", "write_chunk", b"write_chunk"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["acting_for", b"acting_for", "add_head", b"add_head", "add_key", b"add_key", "add_share", b"add_share", "allocate", b"allocate", "append_entries", b"append_entries", "assemble", b"assemble", "begin_backup", b"begin_backup", "change_many", b"change_many", "changes", b"changes", "close_session", b"close_session", "complain", b"complain", "copy_chunks", b"copy_chunks", "copy_file", b"copy_file", "delegate", b"delegate", "discard_chunks", b"discard_chunks", "discard_unknown", b"discard_unknown", "drain", b"drain", "elect", b"elect", "empty_trash", b"empty_trash", "end_backup", b"end_backup", "enroll", b"enroll", "fetch_chunks", b"fetch_chunks", "get_events", b"get_events", "get_history", b"get_history", "get_signing_key", b"get_signing_key", "get_status", b"get_status", "hand_over", b"hand_over", "hear_servers", b"hear_servers", "heartbeat", b"heartbeat", "id", b"id", "inspect_chunks", b"inspect_chunks", "install_state", b"install_state", "inventory", b"inventory", "invite", b"invite", "join", b"join", "keep_session", b"keep_session", "leave", b"leave", "lend_chunk", b"lend_chunk", "list", b"list", "list_access_keys", b"list_access_keys", "list_deficits", b"list_deficits", "list_grants", b"list_grants", "list_keys", b"list_keys", "list_policies", b"list_policies", "list_revoked", b"list_revoked", "list_shares", b"list_shares", "list_trash", b"list_trash", "make_folder", b"make_folder", "manifest", b"manifest", "once", b"once", "open_file", b"open_file", "open_many", b"open_many", "open_session", b"open_session", "probe", b"probe", "publish", b"publish", "reach_servers", b"reach_servers", "read_backup", b"read_backup", "read_chunk", b"read_chunk", "remove", b"remove", "remove_head", b"remove_head", "remove_key", b"remove_key", "remove_share", b"remove_share", "rename", b"rename", "renew", b"renew", "repair_now", b"repair_now", "request", b"request", "restore_trash", b"restore_trash", "revoke", b"revoke", "set_attributes", b"set_attributes", "set_grant", b"set_grant", "set_policy", b"set_policy", "stage_chunks", b"stage_chunks", "start_balance", b"start_balance", "stat", b"stat", "stat_many", b"stat_many", "store_chunks", b"store_chunks", "timeout_ms", b"timeout_ms", "trace_id", b"trace_id", "wants_spent", b"wants_spent", "what_if", b"what_if", "write_chunk", b"write_chunk"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["acting_for", b"acting_for", "add_head", b"add_head", "add_key", b"add_key", "add_share", b"add_share", "allocate", b"allocate", "append_entries", b"append_entries", "assemble", b"assemble", "begin_backup", b"begin_backup", "change_many", b"change_many", "changes", b"changes", "close_session", b"close_session", "complain", b"complain", "copy_chunks", b"copy_chunks", "copy_file", b"copy_file", "current_heads", b"current_heads", "delegate", b"delegate", "discard_chunks", b"discard_chunks", "discard_unknown", b"discard_unknown", "drain", b"drain", "elect", b"elect", "empty_trash", b"empty_trash", "end_backup", b"end_backup", "enroll", b"enroll", "fetch_chunks", b"fetch_chunks", "get_events", b"get_events", "get_history", b"get_history", "get_signing_key", b"get_signing_key", "get_status", b"get_status", "hand_over", b"hand_over", "hear_servers", b"hear_servers", "heartbeat", b"heartbeat", "id", b"id", "inspect_chunks", b"inspect_chunks", "install_state", b"install_state", "inventory", b"inventory", "invite", b"invite", "join", b"join", "keep_session", b"keep_session", "leave", b"leave", "lend_chunk", b"lend_chunk", "list", b"list", "list_access_keys", b"list_access_keys", "list_deficits", b"list_deficits", "list_grants", b"list_grants", "list_keys", b"list_keys", "list_policies", b"list_policies", "list_revoked", b"list_revoked", "list_shares", b"list_shares", "list_trash", b"list_trash", "make_folder", b"make_folder", "manifest", b"manifest", "once", b"once", "open_file", b"open_file", "open_many", b"open_many", "open_session", b"open_session", "probe", b"probe", "publish", b"publish", "reach_servers", b"reach_servers", "read_backup", b"read_backup", "read_chunk", b"read_chunk", "remove", b"remove", "remove_head", b"remove_head", "remove_key", b"remove_key", "remove_share", b"remove_share", "rename", b"rename", "renew", b"renew", "repair_now", b"repair_now", "request", b"request", "restore_trash", b"restore_trash", "revoke", b"revoke", "set_attributes", b"set_attributes", "set_grant", b"set_grant", "set_policy", b"set_policy", "stage_chunks", b"stage_chunks", "start_balance", b"start_balance", "stat", b"stat", "stat_many", b"stat_many", "store_chunks", b"store_chunks", "timeout_ms", b"timeout_ms", "trace_id", b"trace_id", "wants_spent", b"wants_spent", "what_if", b"what_if", "write_chunk", b"write_chunk"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
-    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["open_session", "close_session", "keep_session", "make_folder", "stage_chunks", "publish", "rename", "remove", "stat", "list", "manifest", "allocate", "complain", "get_status", "list_deficits", "hand_over", "restore_trash", "empty_trash", "list_trash", "open_file", "stat_many", "open_many", "change_many", "set_attributes", "copy_file", "set_grant", "list_grants", "list_keys", "elect", "append_entries", "install_state", "hear_servers", "join", "changes", "leave", "drain", "start_balance", "repair_now", "what_if", "set_policy", "list_policies", "heartbeat", "inventory", "copy_chunks", "discard_chunks", "assemble", "reach_servers", "write_chunk", "read_chunk", "inspect_chunks", "store_chunks", "fetch_chunks", "lend_chunk", "probe", "get_events", "begin_backup", "read_backup", "end_backup", "discard_unknown", "add_head", "remove_head", "delegate", "invite", "enroll", "renew", "revoke", "add_key", "remove_key", "list_access_keys", "get_signing_key", "list_revoked", "get_history", "add_share", "remove_share", "list_shares"]  # noqa: Y015
+    _WhichOneofReturnType_request: _TypeAlias = _typing.Literal["open_session", "close_session", "keep_session", "make_folder", "stage_chunks", "publish", "rename", "remove", "stat", "list", "manifest", "allocate", "complain", "get_status", "list_deficits", "hand_over", "restore_trash", "empty_trash", "list_trash", "open_file", "stat_many", "open_many", "change_many", "set_attributes", "copy_file", "set_grant", "list_grants", "list_keys", "current_heads", "elect", "append_entries", "install_state", "hear_servers", "join", "changes", "leave", "drain", "start_balance", "repair_now", "what_if", "set_policy", "list_policies", "heartbeat", "inventory", "copy_chunks", "discard_chunks", "assemble", "reach_servers", "write_chunk", "read_chunk", "inspect_chunks", "store_chunks", "fetch_chunks", "lend_chunk", "probe", "get_events", "begin_backup", "read_backup", "end_backup", "discard_unknown", "add_head", "remove_head", "delegate", "invite", "enroll", "renew", "revoke", "add_key", "remove_key", "list_access_keys", "get_signing_key", "list_revoked", "get_history", "add_share", "remove_share", "list_shares"]  # noqa: Y015
     _WhichOneofArgType_request: _TypeAlias = _typing.Literal["request", b"request"]  # noqa: Y015
     def WhichOneof(self, oneof_group: _WhichOneofArgType_request) -> _WhichOneofReturnType_request | None: ...
 
