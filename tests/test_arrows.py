@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Iterator
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -128,6 +129,9 @@ PURE = (
 )
 """In folders that know Twisted, these never do."""
 
+ACYCLIC = ("simulation",)
+"""The packages that are checked for import cycles."""
+
 
 def part_of(file: Path) -> str:
     """What the arrows know a file by: its folder, or the module itself where that is the root."""
@@ -170,6 +174,23 @@ class Arrows(SynchronousTestCase):
             self.assertIn(part, ALLOWED, f"{file}: say in ALLOWED what this part may import")
             excess = set(parts(file)) - ALLOWED[part] - {part}
             self.assertEqual(excess, set(), f"{file.relative_to(ROOT)} may not import these")
+
+    def test_no_cycles(self) -> None:
+        """No module imports itself through others, not even for types or inside a function."""
+        files = {
+            ".".join(file.relative_to(ROOT.parent).with_suffix("").parts): file
+            for package in ACYCLIC
+            for file in (ROOT / package).rglob("*.py")
+        }
+        files = {name.removesuffix(".__init__"): file for name, file in files.items()}
+        graph = {
+            module: {name if name in files else name.rpartition(".")[0] for name in imported(file)}
+            for module, file in files.items()
+        }
+        try:
+            TopologicalSorter(graph).prepare()
+        except CycleError as error:
+            self.fail(f"import cycle: {' <- '.join(error.args[1])}")
 
     def test_pure_parts(self) -> None:
         """The pure parts of the services do not know Twisted's reactor."""

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import random
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, TypeVar
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from twisted.internet.defer import Deferred
 
@@ -19,9 +18,7 @@ from filegrid.errors import (
     Unavailable,
 )
 from filegrid.simulation.promises import ERRORS_PROMISE, SERVED_PROMISE, Broken
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.world import World
 
 T = TypeVar("T")
 Act: TypeAlias = Callable[[], Awaitable[object]]
@@ -60,24 +57,26 @@ class Actor:
     :ivar operations: that it began; :ivar unknown: that ended so; :ivar refused: that the grid
         could not serve; :ivar longest_pause_seconds: until one of them ended.
     :ivar unheard_at: when there was no majority of heads last that were well and heard this client.
+    :ivar written: the acknowledged writes, with their positions in the log.
     """
 
-    def __init__(self, campaign: Campaign, name: str, rng: random.Random) -> None:
+    def __init__(self, world: World, name: str) -> None:
         self.name = name
         self.stopping = False
         self.operations = self.unknown = self.refused = 0
         self.longest_pause_seconds = 0.0
         self.unheard_at = 0.0
+        self.written: list[Written] = []
         self._rested_seconds = 0.0
-        self._campaign = campaign
-        self._random = rng
+        self._world = world
+        self._random = rng = world.rng(name)
         self._count = 0
-        runtime, identity = campaign.grid.client_runtime(name)
+        runtime, identity = world.grid.client_runtime(name)
         self._runtime = runtime
         self.client = GridClient(
             runtime,
             identity,
-            [*campaign.grid.head_addresses],
+            [*world.grid.head_addresses],
             timeout_seconds=rng.choice(TIMEOUTS_SECONDS),
         )
 
@@ -105,10 +104,10 @@ class Actor:
         while not self.stopping and not await self._done("mkdir", self._mkdir(self.folder)):
             await self._runtime.sleep(0.2)
         while not self.stopping:
-            began, rested = self._campaign.seconds, self._rested_seconds
+            began, rested = self._world.seconds, self._rested_seconds
             await self.choose()()
             self.operations += 1
-            took = self._campaign.seconds - began - (self._rested_seconds - rested)
+            took = self._world.seconds - began - (self._rested_seconds - rested)
             self.longest_pause_seconds = max(self.longest_pause_seconds, took)
             await self._runtime.sleep(self._random.choice(PAUSES_SECONDS))
 
@@ -119,9 +118,9 @@ class Actor:
 
     async def _note_version(self, writing: Coroutine[Deferred[Any], Any, Stat]) -> None:
         """Write a file, and remember where in the log that is."""
-        began = self._campaign.seconds
+        began = self._world.seconds
         stat = await writing
-        self._campaign.written.append(Written(began, self._campaign.seconds, stat.version))
+        self.written.append(Written(began, self._world.seconds, stat.version))
 
     async def _mkdir(self, path: str) -> object:
         return await self.client.mkdir(path, parents=True)
@@ -131,7 +130,7 @@ class Actor:
 
         Any other error is not what the caller deserves: all these have to succeed.
         """
-        began = self._campaign.seconds
+        began = self._world.seconds
         try:
             await change
         except OutcomeUnknown as error:
@@ -146,12 +145,12 @@ class Actor:
         else:
             outcome = True
         word = {True: "done", False: "not done", None: "unknown"}[outcome]
-        self._campaign.trace.note(f"{self.name} {what}: {word}")
+        self._world.trace.note(f"{self.name} {what}: {word}")
         return outcome
 
     async def _ask(self, what: str, question: Coroutine[Deferred[Any], Any, T]) -> T | None:
         """None where there was no answer."""
-        began = self._campaign.seconds
+        began = self._world.seconds
         try:
             return await question
         except NoSuchPath:
@@ -172,7 +171,7 @@ class Actor:
 
     def _judge_pause(self, what: str, began: float, error: GridError) -> None:
         """There was no answer; raises :class:`Broken` where the heads were well all the time."""
-        waited = self._campaign.seconds - began
+        waited = self._world.seconds - began
         may_expect = what.startswith(NEED_HEADS_ALONE) and waited > MAX_PAUSE_SECONDS
         if may_expect and self.unheard_at < began:
             detail = f"{self.name} {what}: after {waited:.1f} s: {error}"

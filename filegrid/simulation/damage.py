@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import errno
 from collections.abc import Callable, Iterable, Sequence
-from typing import TYPE_CHECKING
 
 from filegrid.datafolder import NODE_FILE
 from filegrid.election.quorum import Member
@@ -17,6 +16,7 @@ from filegrid.head.log.rollback import Facts
 from filegrid.head.service import Head
 from filegrid.model import Chunk, ChunkId
 from filegrid.simulation.disk import LITTLE_BYTES
+from filegrid.simulation.fault_control import FaultControl
 from filegrid.simulation.grid import Machine, SimulatedGrid
 from filegrid.simulation.inode import Folder
 from filegrid.simulation.scenario import Strike, pick
@@ -26,10 +26,7 @@ from filegrid.simulation.stored import (
     stored_chunks,
     where_stored,
 )
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
-    from filegrid.simulation.misfortune import Misfortune
+from filegrid.simulation.world import World
 
 FULL_BYTES = 260 * 1024 * 1024
 """Of a disk on which hardly more than the reserve fits."""
@@ -50,10 +47,10 @@ class Damage:
     :ivar was_full: whether a chunk server had no room at any time.
     """
 
-    def __init__(self, campaign: Campaign, misfortune: Misfortune) -> None:
-        self._campaign = campaign
-        self._grid: SimulatedGrid = campaign.grid
-        self._misfortune = misfortune
+    def __init__(self, world: World, control: FaultControl) -> None:
+        self._world = world
+        self._grid: SimulatedGrid = world.grid
+        self._control = control
         self.damaged_at: dict[tuple[str, ChunkId], float] = {}
         self.emptied_at: dict[str, float] = {}
         self.outdated: dict[Member, float] = {}
@@ -62,26 +59,26 @@ class Damage:
         self.tell_rotten: Callable[[Iterable[ChunkId]], None] = lambda _: None
         self.tell_gone_back: Callable[[str], None] = lambda _: None
         self.kinds: dict[str, Callable[[Strike], bool]] = {
-            "break-head-disk": lambda one: self._break_disk(one, misfortune.head(one)),
-            "hang-head-disk": lambda one: self._hang_disk(one, misfortune.head(one)),
+            "break-head-disk": lambda one: self._break_disk(one, control.head(one)),
+            "hang-head-disk": lambda one: self._hang_disk(one, control.head(one)),
             "wipe-head": self._wipe_head,
             "old-head": self._old_head,
-            "break-chunk-disk": lambda one: self._break_disk(one, misfortune.chunk_server(one)),
-            "hang-chunk-disk": lambda one: self._hang_disk(one, misfortune.chunk_server(one)),
+            "break-chunk-disk": lambda one: self._break_disk(one, control.chunk_server(one)),
+            "hang-chunk-disk": lambda one: self._hang_disk(one, control.chunk_server(one)),
             "wipe-chunk": self._wipe_chunk_server,
             "rot": lambda one: self._damage(
                 one, lambda machine, chunk: machine.rot(chunk, int(one.amount * chunk.length))
             ),
             "wear": lambda one: self._damage(one, Machine.wear_out),
-            "slow-head-disk": lambda one: self._slow_disk(one, misfortune.head(one)),
-            "slow-chunk-disk": lambda one: self._slow_disk(one, misfortune.chunk_server(one)),
+            "slow-head-disk": lambda one: self._slow_disk(one, control.head(one)),
+            "slow-chunk-disk": lambda one: self._slow_disk(one, control.chunk_server(one)),
             "fill-disk": self._fill_disk,
             "fill-heads": self._fill_heads,
             "full-head": self._full_head,
             "unmount-disk": self._unmount_disk,
             "old-chunk": self._old_chunk_server,
-            "starve-head": lambda one: self._starve(one, misfortune.head(one)),
-            "starve-chunk": lambda one: self._starve(one, misfortune.chunk_server(one)),
+            "starve-head": lambda one: self._starve(one, control.head(one)),
+            "starve-chunk": lambda one: self._starve(one, control.chunk_server(one)),
         }
 
     def _break_disk(self, strike: Strike, machine: Machine | None) -> bool:
@@ -99,18 +96,18 @@ class Damage:
 
         def mend() -> None:
             machine.disk.heal()
-            self._misfortune.restart(machine)
+            self._control.restart(machine)
             if strike.amount % 0.2 < 0.1:
-                self._misfortune.later(strike, lose_power)
+                self._control.later(strike, lose_power)
 
         def lose_power() -> None:
-            if machine.node is not None and self._misfortune.may_strike():
-                self._campaign.note(f"{machine.name} loses power after its disk failed")
+            if machine.node is not None and self._control.may_strike():
+                self._world.note(f"{machine.name} loses power after its disk failed")
                 machine.crash()
-                self._misfortune.restart_later(strike, machine)
+                self._control.restart_later(strike, machine)
 
-        self._misfortune.later(strike, mend)
-        return self._campaign.note(f"break the disk of {machine.name}")
+        self._control.later(strike, mend)
+        return self._world.note(f"break the disk of {machine.name}")
 
     def _hang_disk(self, strike: Strike, machine: Machine | None) -> bool:
         if machine is None or machine.node is None:
@@ -122,8 +119,8 @@ class Damage:
             if machine.node is node:
                 machine.mend_disk()
 
-        self._misfortune.later(strike, mend)
-        return self._campaign.note(f"hang the disk of {machine.name}")
+        self._control.later(strike, mend)
+        return self._world.note(f"hang the disk of {machine.name}")
 
     def _slow_disk(self, strike: Strike, machine: Machine | None) -> bool:
         if machine is None:
@@ -133,8 +130,8 @@ class Damage:
         def mend() -> None:
             machine.work_seconds = 0.0
 
-        self._misfortune.later(strike, mend)
-        return self._campaign.note(f"slow down the disk of {machine.name}")
+        self._control.later(strike, mend)
+        return self._world.note(f"slow down the disk of {machine.name}")
 
     def _starve(self, strike: Strike, machine: Machine | None) -> bool:
         """Other programs have all descriptors of the machine."""
@@ -145,11 +142,11 @@ class Damage:
         def mend() -> None:
             machine.disk.starved = False
 
-        self._misfortune.later(strike, mend)
-        return self._campaign.note(f"{machine.name} can open no file")
+        self._control.later(strike, mend)
+        return self._world.note(f"{machine.name} can open no file")
 
     def _fill_disk(self, strike: Strike) -> bool:
-        machine = self._misfortune.chunk_server(strike)
+        machine = self._control.chunk_server(strike)
         if machine is None:
             return False
         self.was_full = True
@@ -162,39 +159,39 @@ class Damage:
     def _full_head(self, strike: Strike) -> bool:
         """Others leave next to nothing of its disk. It ends where its log finds no room any more,
         and starts again once there is some."""
-        machine = self._misfortune.head(strike)
+        machine = self._control.head(strike)
         if machine is None or machine.node is None:
             return False
         _, free_bytes = machine.disk.space("/")
         machine.disk.capacity_bytes -= free_bytes - int(strike.amount * LITTLE_BYTES)
 
         def mend() -> None:
-            self._campaign.furnish(machine)
-            self._misfortune.restart(machine)
+            self._world.furnish(machine)
+            self._control.restart(machine)
 
-        self._misfortune.later(strike, mend)
-        return self._campaign.note(f"leave {machine.disk.space('/')[1]} bytes to {machine.name}")
+        self._control.later(strike, mend)
+        return self._world.note(f"leave {machine.disk.space('/')[1]} bytes to {machine.name}")
 
     def _fill(self, strike: Strike, machines: Sequence[Machine], capacity_bytes: int) -> bool:
         def mend() -> None:
             for machine in machines:
-                self._campaign.furnish(machine)
+                self._world.furnish(machine)
 
         for machine in machines:
             machine.disk.capacity_bytes = capacity_bytes
-        self._misfortune.later(strike, mend)
+        self._control.later(strike, mend)
         names = ", ".join(machine.name for machine in machines)
-        return self._campaign.note(f"fill the disk of {names}")
+        return self._world.note(f"fill the disk of {names}")
 
     def _wipe_head(self, strike: Strike) -> bool:
         """Only where the others have what it has, and a majority keeps its disks (R3)."""
-        machine, heads = self._misfortune.head(strike), len(self._grid.heads)
-        if machine is None or not self._campaign.all_heads_vote() or 2 * (heads - 1) <= heads:
+        machine, heads = self._control.head(strike), len(self._grid.heads)
+        if machine is None or not self._world.all_heads_vote() or 2 * (heads - 1) <= heads:
             return False
-        self._campaign.note(f"wipe {machine.name}")
+        self._world.note(f"wipe {machine.name}")
         machine.crash()
         machine.disk.wipe()
-        self._misfortune.restart_later(strike, machine)
+        self._control.restart_later(strike, machine)
         return True
 
     def _old_head(self, strike: Strike) -> bool:
@@ -204,19 +201,19 @@ class Damage:
         until they have met it nothing else befalls heads. Beyond that it is damage to more than one
         at once (R3).
         """
-        machine = self._misfortune.head(strike)
+        machine = self._control.head(strike)
         if machine is None or not self._can_go_back(machine):
             return False
         image = machine.disk.image()
-        self._misfortune.later(strike, lambda: self._go_back(machine, image))
-        return self._campaign.note(f"take a snapshot of {machine.name}")
+        self._control.later(strike, lambda: self._go_back(machine, image))
+        return self._world.note(f"take a snapshot of {machine.name}")
 
     def _can_go_back(self, machine: Machine) -> bool:
         """Whether all heads are well, vote and hear each other soon, and others know what its disk
         has."""
-        heads, names = self._campaign.running_heads(), [one.name for one in self._grid.heads]
+        heads, names = self._world.running_heads(), [one.name for one in self._grid.heads]
         node = machine.node
-        if not isinstance(node, Head) or len(heads) < 3 or not self._campaign.all_heads_vote():
+        if not isinstance(node, Head) or len(heads) < 3 or not self._world.all_heads_vote():
             return False
         facts = Facts(log_index=node._log.last_index, epoch=node._council._bully.epoch)
         return (
@@ -227,7 +224,7 @@ class Damage:
 
     def _told_by(self, node: Head) -> list[Facts]:
         """What each other head knows of the disk of this one."""
-        heads = self._campaign.running_heads()
+        heads = self._world.running_heads()
         return [one._rollback.told(node._council.me) for one in heads if one is not node]
 
     def _is_known_whole(self, node: Head) -> bool:
@@ -235,55 +232,55 @@ class Damage:
         return all(here.holds(told) for told in self._told_by(node))
 
     def _go_back(self, machine: Machine, image: Folder) -> None:
-        if not self._misfortune.may_strike() or not self._can_go_back(machine):
+        if not self._control.may_strike() or not self._can_go_back(machine):
             return
-        self._campaign.note(f"{machine.name} goes back to its snapshot")
+        self._world.note(f"{machine.name} goes back to its snapshot")
         machine.crash()
         machine.fatal = None
         machine.disk.put_back(image)
-        self._misfortune.restart(machine)
-        self._misfortune.spare(MEETING_SECONDS)
+        self._control.restart(machine)
+        self._control.spare(MEETING_SECONDS)
         node = machine.node
         if isinstance(node, Head) and not self._is_known_whole(node):
-            self.outdated[node._council.me] = self._campaign.seconds + MEETING_SECONDS
+            self.outdated[node._council.me] = self._world.seconds + MEETING_SECONDS
         self._grid.clock.callLater(MEETING_SECONDS, self._replace, machine)
 
     def _replace(self, machine: Machine) -> None:
         """It was told to empty its disk, and was not started meanwhile."""
         if isinstance(machine.fatal, OutdatedDisk) and machine.node is None:
-            self._campaign.note(f"{machine.name} gets an empty disk")
+            self._world.note(f"{machine.name} gets an empty disk")
             machine.disk.wipe()
-            self._misfortune.restart(machine)
+            self._control.restart(machine)
 
     def _wipe_chunk_server(self, strike: Strike) -> bool:
         """Only where every chunk has a whole replica elsewhere."""
-        machine = self._misfortune.chunk_server(strike)
+        machine = self._control.chunk_server(strike)
         if machine is None or not self._can_spare(machine):
             return False
-        self._campaign.note(f"wipe {machine.name}")
+        self._world.note(f"wipe {machine.name}")
         self._tell_emptied(machine)
         if machine.node is not None:
             machine.crash()
         machine.disk.wipe()
         machine.forget()
-        self._misfortune.restart_later(strike, machine)
+        self._control.restart_later(strike, machine)
         return True
 
     def _unmount_disk(self, strike: Strike) -> bool:
         """One of a server's disks is gone for a while."""
-        machine = self._misfortune.chunk_server(strike)
+        machine = self._control.chunk_server(strike)
         folder = pick(machine.folders, strike.amount) if machine is not None else None
         if machine is None or folder is None or not machine.disk.exists(f"{folder}/{NODE_FILE}"):
             return False
         machine.disk.unmount(folder)
 
         def mount() -> None:
-            self._campaign.note(f"mount {folder} of {machine.name}")
+            self._world.note(f"mount {folder} of {machine.name}")
             self.mount(machine)
-            self._misfortune.restart(machine)
+            self._control.restart(machine)
 
-        self._misfortune.later(strike, mount)
-        return self._campaign.note(f"unmount {folder} of {machine.name}")
+        self._control.later(strike, mount)
+        return self._world.note(f"unmount {folder} of {machine.name}")
 
     def mount(self, machine: Machine) -> None:
         for folder in machine.disk.unmounted:
@@ -291,27 +288,27 @@ class Damage:
 
     def _old_chunk_server(self, strike: Strike) -> bool:
         """Its machine goes back to a snapshot, where every chunk has whole replicas elsewhere."""
-        machine = self._misfortune.chunk_server(strike)
+        machine = self._control.chunk_server(strike)
         if machine is None or machine.node is None or machine.disk.unmounted:
             return False
         image = machine.disk.image()
 
         def go_back() -> None:
             if machine in self._grid.chunk_servers and self._can_spare(machine):
-                self._campaign.note(f"{machine.name} goes back to its snapshot")
+                self._world.note(f"{machine.name} goes back to its snapshot")
                 self._tell_emptied(machine)
                 self.tell_gone_back(machine.name)
                 machine.crash()
                 machine.disk.put_back(image)
-                self._misfortune.restart(machine)
+                self._control.restart(machine)
 
-        self._misfortune.later(strike, go_back)
-        return self._campaign.note(f"take a snapshot of {machine.name}")
+        self._control.later(strike, go_back)
+        return self._world.note(f"take a snapshot of {machine.name}")
 
     def _tell_emptied(self, machine: Machine) -> None:
         """What lies on its disks is about to go."""
         self.tell_wiped(stored_chunks(machine))
-        self.emptied_at[machine.name] = self._campaign.seconds
+        self.emptied_at[machine.name] = self._world.seconds
 
     def _can_spare(self, machine: Machine) -> bool:
         """Whether each chunk has more than one replica beside those of a server, also what it
@@ -343,8 +340,8 @@ class Damage:
             machine = self._grid.machine(holders[int(strike.amount * len(holders))])
             if damage(machine, chunk):
                 self.tell_rotten([chunk.id])
-                self.damaged_at[machine.name, chunk.id] = self._campaign.seconds
-                return self._campaign.note(f"{strike.kind} of {chunk.id.hex()} on {machine.name}")
+                self.damaged_at[machine.name, chunk.id] = self._world.seconds
+                return self._world.note(f"{strike.kind} of {chunk.id.hex()} on {machine.name}")
         return False
 
     def is_rotten(self, machine: Machine, chunk_id: ChunkId) -> bool:

@@ -7,22 +7,20 @@ stays out it would not know, and the room is given up for a new one.
 
 from __future__ import annotations
 
-import random
-from collections.abc import Coroutine
+from collections.abc import Coroutine, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
 
+from filegrid.client.grid import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.model import Right
 from filegrid.simulation.actor import Act, Actor
 from filegrid.simulation.promises import BYTES_PROMISE, KEPT_PROMISE, RIGHTS_PROMISE, Broken
 from filegrid.simulation.workload import User
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.world import World
 
 T = TypeVar("T")
 
@@ -50,15 +48,19 @@ class Room:
 class Guest(Actor):
     """One client, and the operator who grants it this and that."""
 
-    def __init__(self, campaign: Campaign, name: str, rng: random.Random) -> None:
-        super().__init__(campaign, name, rng)
+    def __init__(
+        self, world: World, name: str, operator: GridClient, others: Sequence[Actor]
+    ) -> None:
+        super().__init__(world, name)
+        self._operator = operator
+        self._others = others
         self._rooms: list[Room] = []
         self._may_see_more = False  # a room that was given up may be open to it
 
     async def prepare(self) -> None:
         """Close the grid to everybody but those who are at work already."""
-        operator = self._campaign.operators.client
-        for name in [*(one.name for one in self._campaign.actors), *CHECKING]:
+        operator = self._operator
+        for name in [*(one.name for one in self._others), *CHECKING]:
             await operator.grant(name, "manage", "/")
         for path in (ROOMS, self.folder):
             await operator.mkdir(path)
@@ -82,7 +84,7 @@ class Guest(Actor):
     async def _open_room(self) -> None:
         self._count += 1
         path = f"{ROOMS}/{self._count}"
-        making = self._campaign.operators.client.mkdir(path, parents=True)
+        making = self._operator.mkdir(path, parents=True)
         if await self._done(f"make {path}", making):
             self._rooms.append(Room(path=path))
 
@@ -95,7 +97,7 @@ class Guest(Actor):
             self._may_see_more = True
 
     async def _order(self, right: Right, path: str) -> None:
-        operator = self._campaign.operators.client
+        operator = self._operator
         if right:
             await operator.grant(self.name, str(right), path)
             return
@@ -174,7 +176,7 @@ class Guest(Actor):
 
     async def _pry(self) -> None:
         """Into what others have."""
-        others = [one for one in self._campaign.actors if isinstance(one, User)]
+        others = [one for one in self._others if isinstance(one, User)]
         paths = [path for one in others for path in (one.folder, *one.contents)]
         path = self._random.choice([*paths, "/", "/nothing"])
         if path != "/":  # which leads to its own

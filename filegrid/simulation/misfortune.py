@@ -10,37 +10,33 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
-from filegrid.errors import GridError, UnsupportedVersion
-from filegrid.simulation import operators
 from filegrid.simulation.connection import BYTES_PER_SECOND
 from filegrid.simulation.damage import Damage
+from filegrid.simulation.fault_control import FaultControl
 from filegrid.simulation.grid import Machine, SimulatedGrid
+from filegrid.simulation.operators import NAME as OPERATOR_NAME
+from filegrid.simulation.operators import Operators
 from filegrid.simulation.scenario import Strike, pick
+from filegrid.simulation.world import LATENCY_SECONDS, World
 
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
-
-LATENCY_SECONDS = 0.0002
 JITTER_SECONDS = 0.01
-MAX_CHUNK_SERVERS_DOWN = 2
-"""With more there would be nothing to do for the clients."""
 
 
 class Misfortune:
     """Everything bad that happens to one grid.
 
     :ivar applied: how many strikes did something, by kind.
+    :ivar control: chooses the targets of faults and schedules their recovery.
     :ivar damage: what befalls the disks.
     """
 
-    def __init__(self, campaign: Campaign) -> None:
+    def __init__(self, world: World, operators: Operators) -> None:
         self.applied: Counter[str] = Counter()
-        self._campaign = campaign
-        self._grid: SimulatedGrid = campaign.grid
-        self._spared_until = 0.0
-        self.damage = Damage(campaign, self)
+        self._world = world
+        self._grid: SimulatedGrid = world.grid
+        self.control = FaultControl(world)
+        self.damage = Damage(world, self.control)
         of_nodes: dict[str, Callable[[Strike, Machine], bool]] = {
             "kill": self._kill,
             "crash": self._crash,
@@ -64,36 +60,28 @@ class Misfortune:
             "reset": self._reset,
             "power": self._power,
             "wall-clock": self._wall_clock,
-            **campaign.operators.kinds,
+            **operators.kinds,
         }
         choices: dict[str, Callable[[Strike], Machine | None]] = {
-            "head": self.head,
-            "chunk": self.chunk_server,
-            "health": self._health_node,
+            "head": self.control.head,
+            "chunk": self.control.chunk_server,
+            "health": self.control.health_node,
         }
         for what, strike in of_nodes.items():
             for role, choose in choices.items():
                 self._kinds[f"{what}-{role}"] = _on(choose, strike)
-        self._kinds["upgrade-head"] = _on(self.head, self._upgrade)
+        self._kinds["upgrade-head"] = _on(self.control.head, self._upgrade)
 
     def strike(self, strike: Strike) -> None:
         """Do it, where it can be done."""
-        if not self.may_strike():
+        if not self.control.may_strike():
             return
         if self._kinds[strike.kind](strike):
             self.applied[strike.kind] += 1
 
-    def spare(self, seconds: float) -> None:
-        """Nothing befalls anybody for so long."""
-        self._spared_until = self._grid.clock.seconds() + seconds
-
-    def may_strike(self) -> bool:
-        """Whether the storm lasts, and nobody is spared."""
-        return not self._campaign.calm and self._grid.clock.seconds() >= self._spared_until
-
     def heal(self) -> None:
         """Mend everything at once."""
-        self._campaign.note("heal")
+        self._world.note("heal")
         self._grid.work_seconds = 0.0001
         network = self._grid.network
         for here in network.host_names:
@@ -107,40 +95,22 @@ class Misfortune:
         for machine in self._grid.machines:
             self._mend(machine)
 
-    # Who.
-
-    def head(self, strike: Strike) -> Machine | None:
-        """The leader more often than others."""
-        leader = self._grid.leader()
-        if leader is not None and strike.whom < 0.5:
-            return leader
-        return pick(self._grid.heads, 2 * strike.whom % 1)
-
-    def chunk_server(self, strike: Strike) -> Machine | None:
-        down = [one for one in self._grid.chunk_servers if one.node is None]
-        if len(down) >= MAX_CHUNK_SERVERS_DOWN:
-            return None
-        return pick(self._grid.chunk_servers, strike.whom)
-
-    def _health_node(self, strike: Strike) -> Machine | None:
-        return pick(self._grid.health_nodes, strike.whom)
-
     # Processes.
 
     def _kill(self, strike: Strike, machine: Machine) -> bool:
         machine.kill()
-        self.restart_later(strike, machine)
-        return self._campaign.note(f"kill {machine.name}")
+        self.control.restart_later(strike, machine)
+        return self._world.note(f"kill {machine.name}")
 
     def _crash(self, strike: Strike, machine: Machine) -> bool:
         machine.crash()
-        self.restart_later(strike, machine)
-        return self._campaign.note(f"crash {machine.name}")
+        self.control.restart_later(strike, machine)
+        return self._world.note(f"crash {machine.name}")
 
     def _stop(self, strike: Strike, machine: Machine) -> bool:
-        machine.stop().addErrback(self._campaign.failed)
-        self.restart_later(strike, machine)
-        return self._campaign.note(f"stop {machine.name}")
+        machine.stop().addErrback(self._world.failed)
+        self.control.restart_later(strike, machine)
+        return self._world.note(f"stop {machine.name}")
 
     def _pause(self, strike: Strike, machine: Machine) -> bool:
         machine.pause()
@@ -148,27 +118,27 @@ class Misfortune:
 
         def resume() -> None:
             if machine.node is node:
-                self._campaign.note(f"resume {machine.name}")
+                self._world.note(f"resume {machine.name}")
                 machine.resume(data_first=strike.amount < 0.5)
 
-        self.later(strike, resume)
-        return self._campaign.note(f"pause {machine.name}")
+        self.control.later(strike, resume)
+        return self._world.note(f"pause {machine.name}")
 
     def _upgrade(self, strike: Strike, machine: Machine) -> bool:
         """It goes on with this release, or with the first one: as it is, or set up anew."""
         machine.is_first_release = strike.amount < 0.5
         release = "the first release" if machine.is_first_release else "this release"
-        self._campaign.note(f"{machine.name} is to run {release}")
+        self._world.note(f"{machine.name} is to run {release}")
         is_new = strike.amount < 0.25 and self.damage.kinds["wipe-head"](strike)
         return is_new or self._stop(strike, machine)
 
     def _power(self, strike: Strike) -> bool:
         """All machines lose power at once."""
-        self._campaign.note("power fails")
+        self._world.note("power fails")
         for machine in self._grid.machines:
             if machine.node is not None:
                 machine.crash()
-            self.restart_later(strike, machine)
+            self.control.restart_later(strike, machine)
         return True
 
     def _roll(self, strike: Strike) -> bool:
@@ -176,31 +146,15 @@ class Misfortune:
         machines = self._grid.heads if strike.whom < 0.5 else self._grid.chunk_servers
 
         def stop(machine: Machine) -> None:
-            if machine.node is not None and self.may_strike():
+            if machine.node is not None and self.control.may_strike():
                 self._stop(strike, machine)
 
         for place, machine in enumerate([*machines]):
             self._grid.clock.callLater(place * (strike.seconds + 1.0), stop, machine)
-        return self._campaign.note(f"restart {', '.join(one.name for one in machines)}")
-
-    def restart_later(self, strike: Strike, machine: Machine) -> None:
-        self.later(strike, lambda: self.restart(machine))
-
-    def restart(self, machine: Machine) -> None:
-        if machine.node is None and machine in self._grid.machines:
-            self._campaign.note(f"start {machine.name}")
-            machine.disk.heal()
-            machine.kill()  # where it was told to stop and has not ended yet
-            try:
-                machine.start().addErrback(self._campaign.failed)
-            except GridError as error:
-                self._campaign.note(f"{machine.name} does not start: {error}")
-                if machine.is_first_release and isinstance(error, UnsupportedVersion):
-                    machine.is_first_release = False  # there is no way back any more
-                    self.restart(machine)
+        return self._world.note(f"restart {', '.join(one.name for one in machines)}")
 
     def _mend(self, machine: Machine) -> None:
-        self._campaign.furnish(machine)
+        self._world.furnish(machine)
         machine.disk.heal()
         self.damage.mount(machine)
         machine.work_seconds = 0.0
@@ -208,7 +162,7 @@ class Misfortune:
             machine.is_first_release = False
             machine.kill()
         if machine.node is None:
-            self.restart(machine)
+            self.control.restart(machine)
         else:
             machine.mend_disk()
             machine.resume()
@@ -217,24 +171,24 @@ class Misfortune:
 
     def _isolate(self, strike: Strike, machine: Machine) -> bool:
         self._cut(strike, [(machine.name, other) for other in self._others(machine)], both=True)
-        return self._campaign.note(f"isolate {machine.name}")
+        return self._world.note(f"isolate {machine.name}")
 
     def _part_heads(self, strike: Strike) -> bool:
-        machine = self.head(strike)
+        machine = self.control.head(strike)
         if machine is None:
             return False
         others = [one.name for one in self._grid.heads if one is not machine]
         self._cut(strike, [(machine.name, other) for other in others], both=True)
-        return self._campaign.note(f"part {machine.name} from the other heads")
+        return self._world.note(f"part {machine.name} from the other heads")
 
     def _part_servers(self, strike: Strike) -> bool:
         """A head is cut off from all chunk servers, or from all but one, and from nobody else."""
-        machine = self.head(strike)
+        machine = self.control.head(strike)
         if machine is None:
             return False
         servers = [one.name for one in self._grid.chunk_servers][strike.amount < 0.3 :]
         self._cut(strike, [(machine.name, server) for server in servers], both=True)
-        return self._campaign.note(f"part {machine.name} from {len(servers)} chunk servers")
+        return self._world.note(f"part {machine.name} from {len(servers)} chunk servers")
 
     def _isolate_rack(self, strike: Strike) -> bool:
         """A rack's switch fails, often for long enough to find its servers dead."""
@@ -247,27 +201,27 @@ class Misfortune:
         ways = [(one.name, other) for one in inside for other in self._others(one)]
         lasting = replace(strike, seconds=2 * strike.seconds)
         self._cut(lasting, [way for way in ways if way[1] not in names], both=True)
-        return self._campaign.note(f"isolate {rack}: {', '.join(sorted(names))}")
+        return self._world.note(f"isolate {rack}: {', '.join(sorted(names))}")
 
     def _deafen(self, strike: Strike, machine: Machine) -> bool:
         others = self._some_others(strike, machine)
         self._cut(strike, [(other, machine.name) for other in others], both=False)
-        return self._campaign.note(f"deafen {machine.name} to {len(others)}")
+        return self._world.note(f"deafen {machine.name} to {len(others)}")
 
     def _mute(self, strike: Strike, machine: Machine) -> bool:
         others = self._some_others(strike, machine)
         self._cut(strike, [(machine.name, other) for other in others], both=False)
-        return self._campaign.note(f"mute {machine.name} to {len(others)}")
+        return self._world.note(f"mute {machine.name} to {len(others)}")
 
     def _cut_client(self, strike: Strike) -> bool:
-        client = pick(self._campaign.actors, strike.whom)
+        client = pick(self._world.client_names, strike.whom)
         if client is None:
             return False
         machines = [one.name for one in self._grid.machines]
         if strike.amount < 0.5:
             machines = [one.name for one in self._grid.heads]
-        self._cut(strike, [(client.name, other) for other in machines], both=True)
-        return self._campaign.note(f"cut {client.name} off")
+        self._cut(strike, [(client, other) for other in machines], both=True)
+        return self._world.note(f"cut {client} off")
 
     def _flap(self, strike: Strike) -> bool:
         """A way that comes and goes."""
@@ -278,10 +232,12 @@ class Misfortune:
         for turn in range(4):
             self._grid.clock.callLater(2 * turn * seconds, self._set_cut, ways, True)
             self._grid.clock.callLater((2 * turn + 1) * seconds, self._set_cut, ways, False)
-        return self._campaign.note(f"flapping of {machine.name}")
+        return self._world.note(f"flapping of {machine.name}")
 
     def _set_cut(self, ways: Sequence[tuple[str, str]], cut: bool) -> None:
-        change = self._grid.network.cut if cut and self.may_strike() else self._grid.network.mend
+        change = (
+            self._grid.network.cut if cut and self.control.may_strike() else self._grid.network.mend
+        )
         for here, there in ways:
             change(here, there)
 
@@ -293,13 +249,15 @@ class Misfortune:
         told = strike.amount < 0.5
         self._grid.network.reset(machine.name, told=told)
         whom = "" if told else ", and tell nobody else"
-        return self._campaign.note(f"reset the connections of {machine.name}{whom}")
+        return self._world.note(f"reset the connections of {machine.name}{whom}")
 
     def _slow(self, strike: Strike, machine: Machine) -> bool:
         seconds = (0.02, 0.2, 0.6)[int(strike.amount * 3)]
         self._set_weather(machine, latency_seconds=seconds)
-        self.later(strike, lambda: self._set_weather(machine, latency_seconds=LATENCY_SECONDS))
-        return self._campaign.note(f"slow {machine.name} by {seconds} s")
+        self.control.later(
+            strike, lambda: self._set_weather(machine, latency_seconds=LATENCY_SECONDS)
+        )
+        return self._world.note(f"slow {machine.name} by {seconds} s")
 
     def _narrow(self, strike: Strike) -> bool:
         """Little passes to and from a machine."""
@@ -307,8 +265,10 @@ class Misfortune:
         assert machine is not None
         width = (3e4, 3e5, 2e6)[int(strike.amount * 3)]
         self._set_weather(machine, bytes_per_second=width)
-        self.later(strike, lambda: self._set_weather(machine, bytes_per_second=BYTES_PER_SECOND))
-        return self._campaign.note(f"little passes to {machine.name}")
+        self.control.later(
+            strike, lambda: self._set_weather(machine, bytes_per_second=BYTES_PER_SECOND)
+        )
+        return self._world.note(f"little passes to {machine.name}")
 
     def _set_weather(self, machine: Machine, **values: float) -> None:
         """To and from a machine."""
@@ -323,11 +283,11 @@ class Misfortune:
                 weather = self._grid.network.weather(machine.name, other)
                 weather.splits = strike.amount < 0.7
                 weather.jitter_seconds = JITTER_SECONDS if weather.splits else 0.0
-        return self._campaign.note("bytes come in pieces")
+        return self._world.note("bytes come in pieces")
 
     def _others(self, machine: Machine) -> list[str]:
         names = [one.name for one in self._grid.machines if one is not machine]
-        return [*names, *(one.name for one in self._campaign.actors), operators.NAME]
+        return [*names, *self._world.client_names, OPERATOR_NAME]
 
     def _some_others(self, strike: Strike, machine: Machine) -> list[str]:
         others = self._others(machine)
@@ -340,11 +300,11 @@ class Misfortune:
             self._grid.network.cut(here, there, both_ways=both)
 
         def mend() -> None:
-            self._campaign.note(f"mend strike {strike.number}")
+            self._world.note(f"mend strike {strike.number}")
             for here, there in ways:
                 self._grid.network.mend(here, there, both_ways=both)
 
-        self.later(strike, mend)
+        self.control.later(strike, mend)
 
     # Clocks.
 
@@ -353,16 +313,7 @@ class Misfortune:
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         machine.wall_offset_seconds = (strike.amount - 0.5) * 10 * 86_400
-        return self._campaign.note(f"the wall clock of {machine.name} jumps")
-
-    # Time.
-
-    def later(self, strike: Strike, work: Callable[[], object]) -> None:
-        def unless_healed() -> None:
-            if not self._campaign.calm:
-                work()
-
-        self._grid.clock.callLater(strike.seconds, unless_healed)
+        return self._world.note(f"the wall clock of {machine.name} jumps")
 
 
 def _on(

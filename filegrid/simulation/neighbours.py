@@ -26,6 +26,7 @@ from filegrid.simulation.actor import NOT_DONE, Actor
 from filegrid.simulation.linearizability import UNKNOWN, Call
 from filegrid.simulation.promises import ERRORS_PROMISE, Broken
 from filegrid.simulation.reference import Names
+from filegrid.simulation.world import World
 
 MAX_CALLS = 40
 """On one tree, before another takes its place: long histories take long to judge."""
@@ -65,13 +66,17 @@ class Trees:
 class Neighbour(Actor):
     """What one client does there."""
 
+    def __init__(self, world: World, name: str, trees: Trees) -> None:
+        super().__init__(world, name)
+        self._trees = trees
+
     async def _among_neighbours(self) -> None:
         for _ in range(self._random.choice(BURSTS)):
-            await self._act(self._campaign.trees.now())
+            await self._act(self._trees.now())
 
     async def _act(self, top: str) -> None:
         path, flag = self._some_path(top), self._random.random() < 0.5
-        copies = self._campaign.scenario.has_copies
+        copies = self._world.scenario.has_copies
         verb = self._random.choice((*VERBS, "copy") if copies else VERBS)
         client, text = self.client, _text(path)
         if verb == "make":
@@ -118,7 +123,7 @@ class Neighbour(Actor):
         self, verb: str, arguments: tuple[Any, ...], work: Awaitable[object]
     ) -> Call | None:
         """None where it was not done, or not answered."""
-        began, ended = self._campaign.seconds, UNKNOWN
+        began, ended = self._world.seconds, UNKNOWN
         outcome: object = None
         try:
             answer = await work
@@ -129,11 +134,11 @@ class Neighbour(Actor):
             self._refused(verb, began, error)
             return None
         except REFUSALS as error:
-            outcome, ended = type(error), self._campaign.seconds
+            outcome, ended = type(error), self._world.seconds
         except GridError as error:
             raise self._unfair(f"{verb} {arguments}", error) from error
         else:
-            ended = self._campaign.seconds
+            ended = self._world.seconds
             outcome = answer if verb in ("read", "names_in") else None
         call = Call(
             client=self.name,
@@ -143,13 +148,13 @@ class Neighbour(Actor):
             arguments=arguments,
             outcome=outcome,
         )
-        self._campaign.trees.histories[arguments[0][0]].append(call)
-        self._campaign.trace.note(str(call))
+        self._trees.histories[arguments[0][0]].append(call)
+        self._world.trace.note(str(call))
         return call
 
     async def check(self) -> None:
         """What is there in the end has to be explained as well."""
-        for top in self._campaign.trees.to_look_through():
+        for top in self._trees.to_look_through():
             folders: list[Names] = [(top,)]
             while folders:
                 folder = folders.pop()

@@ -7,7 +7,7 @@ until another time. A machine is switched off for good only when the grid says t
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -15,11 +15,10 @@ from twisted.python.failure import Failure
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError
 from filegrid.model import Role
+from filegrid.protocol.wire import head_pb2
 from filegrid.simulation.grid import Machine, SimulatedGrid
 from filegrid.simulation.scenario import Strike, pick
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.world import World
 
 NAME = "operator"
 
@@ -40,9 +39,9 @@ class Operators:
     :ivar client: which may also give orders.
     """
 
-    def __init__(self, campaign: Campaign) -> None:
-        self._campaign = campaign
-        self._grid: SimulatedGrid = campaign.grid
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._grid: SimulatedGrid = world.grid
         self._draining: set[str] = set()
         self._joining: set[str] = set()
         self._leaving = 0
@@ -66,7 +65,7 @@ class Operators:
 
         :raises Broken: where it does not.
         """
-        await self._campaign.becomes("a machine is still to leave", lambda: not self._leaving)
+        await self._world.becomes("a machine is still to leave", lambda: not self._leaving)
         for machine in self._grid.heads:
             await self.client.add_head(machine.name, str(machine.settings.address))
         here = {machine.name for machine in self._grid.chunk_servers}
@@ -74,6 +73,11 @@ class Operators:
             # One that is not back yet may be to leave as well; of those status tells that first.
             if server["name"] in here and server["state"] != "live":
                 await self.client.drain(server["name"], undo=True)
+
+    async def status(self) -> head_pb2.Status:
+        """Fetch the status of the grid from the leader."""
+        session = self.client.access.session
+        return await session.call(head_pb2.GetStatus(), head_pb2.Status)
 
     async def read_warnings(self, warnings: Iterable[str]) -> None:
         """After many faults more may have been given up than the grid takes away unasked."""
@@ -89,12 +93,12 @@ class Operators:
         return self._ask(f"hand over to {machine.name}", self.client.hand_over(machine.name))
 
     def _add_head(self, strike: Strike) -> bool:
-        if self._added(Role.HEAD) >= MAX_ADDED or not self._campaign.all_heads_vote():
+        if self._added(Role.HEAD) >= MAX_ADDED or not self._world.all_heads_vote():
             return False  # one more would need a majority with those that lost their disks
         if len(self._grid.heads) > self._usual(Role.HEAD):
             return False
         machine = self._grid.add_head()
-        machine.start().addErrback(self._campaign.failed)
+        machine.start().addErrback(self._world.failed)
         return self._ask(f"add {machine.name}", self._join(machine))
 
     async def _join(self, machine: Machine) -> None:
@@ -121,7 +125,7 @@ class Operators:
         await self.client.remove_head(machine.name)
         # From here on it leaves, sooner or later, whatever we do.
         while not self._has_left(machine):
-            await self._campaign.sleep(LOOK_SECONDS)
+            await self._world.sleep(LOOK_SECONDS)
         self._switch_off(machine)
 
     def _has_left(self, machine: Machine) -> bool:
@@ -138,11 +142,11 @@ class Operators:
     def _add_chunk_server(self, strike: Strike) -> bool:
         if self._added(Role.CHUNK) >= MAX_ADDED:
             return False
-        racks = self._campaign.scenario.racks
+        racks = self._world.scenario.racks
         machine = self._grid.add_chunk_server(f"dc1/r{int(strike.whom * racks) + 1}")
-        self._campaign.furnish(machine)
-        machine.start().addErrback(self._campaign.failed)
-        return self._campaign.note(f"add {machine.name}")
+        self._world.furnish(machine)
+        machine.start().addErrback(self._world.failed)
+        return self._world.note(f"add {machine.name}")
 
     def _remove_chunk_server(self, strike: Strike) -> bool:
         """Where one was added before: drained, and switched off when that is said to be safe."""
@@ -161,12 +165,12 @@ class Operators:
         self._draining.add(machine.name)
         try:
             await self.client.drain(machine.name)
-            until = self._campaign.seconds + PATIENCE_SECONDS
+            until = self._world.seconds + PATIENCE_SECONDS
             while not await self._is_drained(machine):
-                if self._campaign.calm or self._campaign.seconds > until:
+                if self._world.calm or self._world.seconds > until:
                     await self.client.drain(machine.name, undo=True)
                     return
-                await self._campaign.sleep(LOOK_SECONDS)
+                await self._world.sleep(LOOK_SECONDS)
             self._switch_off(machine)
         finally:
             self._draining.discard(machine.name)
@@ -188,7 +192,7 @@ class Operators:
 
         def undo() -> None:
             self._draining.discard(name)
-            if not self._campaign.calm:
+            if not self._world.calm:
                 self._ask(f"undrain {name}", self.client.drain(name, undo=True))
 
         self._grid.clock.callLater(DRAIN_SECONDS + strike.seconds, undo)
@@ -198,7 +202,7 @@ class Operators:
 
     def _usual(self, role: Role) -> int:
         """How many machines of a role there are in the beginning."""
-        scenario = self._campaign.scenario
+        scenario = self._world.scenario
         return scenario.heads if role is Role.HEAD else scenario.chunk_servers
 
     def _added(self, role: Role) -> int:
@@ -207,28 +211,28 @@ class Operators:
 
     def _switch_off(self, machine: Machine) -> None:
         """For good: its disks are of no use to anybody any more."""
-        self._campaign.note(f"switch {machine.name} off for good")
+        self._world.note(f"switch {machine.name} off for good")
         self._grid.retire(machine)
         machine.kill()
 
     def _begin(self, what: str, work: Coroutine[Deferred[Any], Any, object]) -> bool:
         self._leaving += 1
-        self._campaign.note(what)
+        self._world.note(what)
 
         def ended(result: object) -> object:
             self._leaving -= 1
             return result
 
         begun = Deferred.fromCoroutine(work).addBoth(ended)
-        begun.addErrback(self._refused, what).addErrback(self._campaign.failed)
+        begun.addErrback(self._refused, what).addErrback(self._world.failed)
         return True
 
     def _ask(self, what: str, work: Coroutine[Deferred[Any], Any, object]) -> bool:
         """What the grid cannot do just now, it refuses."""
-        self._campaign.note(what)
+        self._world.note(what)
         Deferred.fromCoroutine(work).addErrback(self._refused, what)
         return True
 
     def _refused(self, failure: Failure, what: str) -> None:
         failure.trap(GridError)
-        self._campaign.note(f"{what}: {failure.value}")
+        self._world.note(f"{what}: {failure.value}")

@@ -6,9 +6,6 @@ what it said: once an answer stays out it leaves the file alone for good.
 
 from __future__ import annotations
 
-import random
-from typing import TYPE_CHECKING
-
 from filegrid.client.conditions import knows
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
@@ -16,9 +13,7 @@ from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import Node, SetAttributes
 from filegrid.simulation.actor import NOT_DONE, Act, Actor
 from filegrid.simulation.promises import ERRORS_PROMISE, KEPT_PROMISE, Broken
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.world import World
 
 MAX_FILES = 3
 MAX_BYTES = 3000
@@ -27,8 +22,8 @@ MAX_BYTES = 3000
 class Owner(Actor):
     """:ivar modes: permission bits of each file; None where nothing was ever said of them."""
 
-    def __init__(self, campaign: Campaign, name: str, rng: random.Random) -> None:
-        super().__init__(campaign, name, rng)
+    def __init__(self, world: World, name: str) -> None:
+        super().__init__(world, name)
         self.modes: dict[str, int | None] = {}
 
     def choose(self) -> Act:

@@ -15,8 +15,9 @@ from twisted.internet.defer import Deferred
 from filegrid.errors import AlreadyExists, ContentCollected, NoSuchPath, VersionConflict
 from filegrid.simulation.edits import Edit, edit
 from filegrid.simulation.linearizability import UNKNOWN, Kind, Operation
-from filegrid.simulation.neighbours import Neighbour
+from filegrid.simulation.neighbours import Neighbour, Trees
 from filegrid.simulation.promises import Broken
+from filegrid.simulation.world import World
 
 SHARED_FILES = 3
 MAX_SHARED_OPERATIONS = 40
@@ -58,14 +59,18 @@ class Shared:
 class Sharer(Neighbour):
     """What one client does to them."""
 
+    def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
+        super().__init__(world, name, trees)
+        self._shared = shared
+
     async def _shared_write(self) -> None:
-        path = self._campaign.shared.choose(self._random)
+        path = self._shared.choose(self._random)
         value = self._new_value()
         writing = self._note_version(self.client.write_bytes(path, value.encode(), overwrite=True))
         await self._shared_change(path, f"write {path} {value}", Kind.WRITE, writing, value)
 
     async def _shared_append(self) -> None:
-        path = self._campaign.shared.choose(self._random)
+        path = self._shared.choose(self._random)
         value = self._new_value()
         appending = self._note_version(self.client.append(path, value.encode()))
         try:
@@ -76,8 +81,8 @@ class Sharer(Neighbour):
 
     async def _shared_edit(self) -> None:
         """Over the version that was read and no other: nothing that others write is lost."""
-        path, value = self._campaign.shared.choose(self._random), self._new_value()
-        began, texts = self._campaign.seconds, ["", ""]
+        path, value = self._shared.choose(self._random), self._new_value()
+        began, texts = self._world.seconds, ["", ""]
 
         def put_in(content: bytes) -> list[Edit]:
             before = content.decode()
@@ -95,12 +100,12 @@ class Sharer(Neighbour):
             return
         if done is not False:
             before, after = texts
-            ended = self._campaign.seconds if done else UNKNOWN
+            ended = self._world.seconds if done else UNKNOWN
             self._record(path, began, kind=Kind.CHANGE, value=after, ended=ended, before=before)
 
     async def _shared_remove(self) -> None:
-        path = self._campaign.shared.choose(self._random)
-        began = self._campaign.seconds
+        path = self._shared.choose(self._random)
+        began = self._world.seconds
         try:
             removing = self.client.remove(path)
             await self._shared_change(path, f"remove {path}", Kind.WRITE, removing, None)
@@ -117,15 +122,15 @@ class Sharer(Neighbour):
         change: Coroutine[Deferred[Any], Any, object],
         value: str | None,
     ) -> None:
-        began = self._campaign.seconds
+        began = self._world.seconds
         done = await self._done(what, change)
         if done is not False:
-            ended = self._campaign.seconds if done else UNKNOWN
+            ended = self._world.seconds if done else UNKNOWN
             self._record(path, began, kind=kind, value=value, ended=ended)
 
     async def _shared_read(self) -> None:
-        path = self._campaign.shared.choose(self._random)
-        began = self._campaign.seconds
+        path = self._shared.choose(self._random)
+        began = self._world.seconds
         value: str | None = None
         try:
             data = await self._ask(f"read {path}", self.client.read_bytes(path))
@@ -134,26 +139,26 @@ class Sharer(Neighbour):
             value = data.decode()
         except NoSuchPath:
             pass
-        self._campaign.trace.note(f"{self.name} read {path}: {value}")
+        self._world.trace.note(f"{self.name} read {path}: {value}")
         self._record(path, began, kind=Kind.READ, value=value)
 
     async def _shared_hold(self) -> None:
         """What is read later is what was there when the file was opened (R19)."""
-        path = self._campaign.shared.choose(self._random)
-        began = self._campaign.seconds
+        path = self._shared.choose(self._random)
+        began = self._world.seconds
         try:
             content = await self._ask(f"open {path}", self.client.open_read(path))
         except NoSuchPath:
             self._record(path, began, kind=Kind.READ, value=None)
             return
-        ended = self._campaign.seconds
+        ended = self._world.seconds
         if content is None:
             return
         await self._rest(self._random.choice(HELD_SECONDS))
         data = await self._ask(f"read {path} as it was", content.pread(0, content.stat.size))
         if data is not None:
             value = data.decode()
-            self._campaign.trace.note(f"{self.name} read {path} as it was at {ended:.4f}: {value}")
+            self._world.trace.note(f"{self.name} read {path} as it was at {ended:.4f}: {value}")
             self._record(path, began, kind=Kind.READ, value=value, ended=ended)
 
     def _new_value(self) -> str:
@@ -172,11 +177,11 @@ class Sharer(Neighbour):
         before: str | None = None,
     ) -> None:
         """:param ended: now, where it is not said."""
-        self._campaign.shared.histories[path].append(
+        self._shared.histories[path].append(
             Operation(
                 client=self.name,
                 began=began,
-                ended=self._campaign.seconds if ended is None else ended,
+                ended=self._world.seconds if ended is None else ended,
                 kind=kind,
                 value=value,
                 before=before,

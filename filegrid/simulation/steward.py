@@ -6,15 +6,16 @@ would not, and goes on with a new folder.
 
 from __future__ import annotations
 
-import random
 from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from filegrid.client.grid import GridClient
 from filegrid.client.stat import FolderPolicy, Trashed
 from filegrid.errors import AlreadyExists, GridError, NoSpace, NoSuchPath
 from filegrid.simulation.actor import Act, Actor
+from filegrid.simulation.damage import Damage
 from filegrid.simulation.governed import Governed, Thrown
 from filegrid.simulation.promises import (
     BYTES_PROMISE,
@@ -23,9 +24,7 @@ from filegrid.simulation.promises import (
     POLICY_PROMISE,
     Broken,
 )
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.world import World
 
 MAX_BYTES = 9000
 MAX_FOLDERS = 2
@@ -42,13 +41,15 @@ FASTEST_RATE = 1.05
 class Steward(Actor):
     """One client, and the operator's orders for its folders."""
 
-    def __init__(self, campaign: Campaign, name: str, rng: random.Random) -> None:
-        super().__init__(campaign, name, rng)
+    def __init__(self, world: World, name: str, operator: GridClient, damage: Damage) -> None:
+        super().__init__(world, name)
+        self._operator = operator
+        self._damage = damage
         self._governed: Governed | None = None
         self._outside: dict[str, bytes] = {}  # taken from a trash to where no policy holds
-        most = campaign.scenario.chunk_servers
+        most = world.scenario.chunk_servers
         # Of few replicas the disks that may be lost are few as well: not in every run.
-        few = rng.random() < 0.3
+        few = self._random.random() < 0.3
         choices = (None, None, *((2, 2) if few else ()), 4)
         self._replications = [one for one in choices if one is None or one <= most]
 
@@ -87,7 +88,7 @@ class Steward(Actor):
             self._governed = governed
 
     def _order(self, path: str, **values: int) -> Coroutine[Deferred[Any], Any, object]:
-        return self._campaign.operators.client.set_policy(path, unset=(), **values)
+        return self._operator.set_policy(path, unset=(), **values)
 
     async def _changed(
         self,
@@ -147,7 +148,7 @@ class Steward(Actor):
         content = self._content_for(governed)
         old = governed.files[path]
         over = governed.is_over(files=0, size=len(content) - len(old))
-        began = self._campaign.seconds
+        began = self._world.seconds
         writing = self.client.write_bytes(path, content, overwrite=True)
         if await self._changed(f"replace {path} {len(content)}", writing, over_quota=over):
             self._throw(governed, path, {"": old}, began)
@@ -158,7 +159,7 @@ class Steward(Actor):
         if not governed.files:
             return
         path, now = self._random.choice(list(governed.files)), self._random.random() < 0.2
-        began = self._campaign.seconds
+        began = self._world.seconds
         what = f"remove {path}{' now' if now else ''}"
         if await self._changed(what, self.client.remove(path, now=now)):
             content = governed.files.pop(path)
@@ -170,7 +171,7 @@ class Steward(Actor):
         governed = self._needed()
         if not governed.folders:
             return
-        path, began = self._random.choice(sorted(governed.folders)), self._campaign.seconds
+        path, began = self._random.choice(sorted(governed.folders)), self._world.seconds
         if await self._changed(f"remove {path}", self.client.remove(path, recursive=True)):
             governed.folders.discard(path)
             inside = [one for one in governed.files if one.startswith(f"{path}/")]
@@ -244,7 +245,7 @@ class Steward(Actor):
         if listed:
             one = self._random.choice(listed)
             thrown = governed.thrown(one)
-            emptying = self._campaign.operators.client.empty_trash(one.id)
+            emptying = self._operator.empty_trash(one.id)
             if await self._changed(f"empty {one.id} {one.path}", emptying):
                 thrown.kept_until = 0.0
 
@@ -330,13 +331,13 @@ class Steward(Actor):
             return None
         there = [governed.thrown(one) for one in listed]
         left = [one for one in governed.trash if one not in there]
-        lost = [one.path for one in left if self._campaign.seconds < one.kept_until]
+        lost = [one.path for one in left if self._world.seconds < one.kept_until]
         if lost:
             told = await self._ask("events", self.client.events())
             if told is None:
                 return None
             has_yielded = any(one["kind"] == "trash_yielded" for one in told["events"])
-            if not (has_yielded and self._campaign.misfortune.damage.was_full):
+            if not (has_yielded and self._damage.was_full):
                 raise Broken(POLICY_PROMISE, f"the trash lost {lost} before their time")
         governed.trash = there
         return listed
@@ -355,7 +356,7 @@ class Steward(Actor):
                 raise Broken(ERRORS_PROMISE, f"{path} cannot be read after all was mended")
         if governed is None:
             return
-        becomes = self._campaign.becomes
+        becomes = self._world.becomes
         await becomes("files do not follow their folders", self._are_followed)
         if governed.keep_seconds == SHORT_SECONDS:
             await becomes("the trash keeps what is over its time", self._is_trash_empty)
@@ -375,7 +376,7 @@ class Steward(Actor):
 
     async def _are_followed(self) -> bool:
         """Whether all files have the replication that they must have."""
-        usual = self._campaign.scenario.replication
+        usual = self._world.scenario.replication
         wanted = dict.fromkeys(self._outside, usual)
         governed = self._needed()
         wanted |= dict.fromkeys(governed.files, governed.replication or usual)

@@ -6,17 +6,13 @@ there.
 
 from __future__ import annotations
 
-import random
-from typing import TYPE_CHECKING
-
 from filegrid.errors import NoSuchPath
 from filegrid.simulation.actor import Act
 from filegrid.simulation.edits import Edit, edit, edited
+from filegrid.simulation.neighbours import Trees
 from filegrid.simulation.promises import BYTES_PROMISE, ERRORS_PROMISE, KEPT_PROMISE, Broken
-from filegrid.simulation.shared import Sharer
-
-if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.shared import Shared, Sharer
+from filegrid.simulation.world import World
 
 MAX_FILES = 30
 """In the folder of one client."""
@@ -45,8 +41,8 @@ class User(Sharer):
     :ivar absent: paths of which it is known that nothing is there; :ivar maybe: of which it is not.
     """
 
-    def __init__(self, campaign: Campaign, name: str, rng: random.Random) -> None:
-        super().__init__(campaign, name, rng)
+    def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
+        super().__init__(world, name, shared, trees)
         self.contents: dict[str, set[bytes] | None] = {}
         self.absent: set[str] = set()
         self.maybe: set[str] = set()
@@ -57,9 +53,9 @@ class User(Sharer):
             *(self._shared_append, self._shared_hold, self._shared_remove),
             *(self._among_neighbours, self._among_neighbours, self._among_neighbours),
         ]
-        if campaign.scenario.has_copies:
+        if world.scenario.has_copies:
             self._acts += [self._copy, self._join]
-        if campaign.scenario.has_edits:
+        if world.scenario.has_edits:
             self._acts += [self._edit, self._edit, self._shared_edit]
 
     def choose(self) -> Act:
@@ -78,8 +74,8 @@ class User(Sharer):
         chance = self._random.random()
         if chance < 0.03:
             length = LARGE_BYTES
-        elif chance < 0.08 and self._campaign.scenario.has_copies:  # to be joined by whole chunks
-            length = self._campaign.grid.grid_settings.chunk_bytes
+        elif chance < 0.08 and self._world.scenario.has_copies:  # to be joined by whole chunks
+            length = self._world.grid.grid_settings.chunk_bytes
         return self._new_content(length)
 
     def _some_file(self) -> str | None:

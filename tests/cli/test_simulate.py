@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.chunk.inventory import Inventory
 from filegrid.cli import simulate
 from filegrid.cli.commands import cli
-from filegrid.simulation import campaign
+from filegrid.simulation import campaign, world
 
 
 class Simulate(SynchronousTestCase):
@@ -67,7 +67,7 @@ class Simulate(SynchronousTestCase):
     def test_varied(self) -> None:
         """Each seed draws its own sizes, which are told, and repeated with --vary."""
         self.patch(Inventory, "add", lambda inventory, *chunks: None)
-        self.patch(campaign, "CALM_SECONDS", 10.0)  # for which it waits in vain
+        self.patch(world, "CALM_SECONDS", 10.0)  # for which it waits in vain
         arguments = ("--seed", "3", "--minutes", "0.05", "--vary", "--no-shrink")
         done = self.simulate(*arguments, "--jobs", "1")
         self.assertEqual(done.exit_code, 1, done.output)

@@ -28,11 +28,11 @@ class Surplus(SynchronousTestCase):
         there = where_stored(campaign.grid)[chunk.id]
         damaged = min(there)
         self.assertTrue(campaign.grid.machine(damaged).rot(chunk, 0))
-        long_ago = campaign.seconds - 2 * READ_BACK_SECONDS
+        long_ago = campaign.world.seconds - 2 * READ_BACK_SECONDS
         campaign.misfortune.damage.damaged_at[damaged, chunk.id] = long_ago
         other = next(one for one in campaign.grid.chunk_servers if one.name not in there)
 
-        checker = ReadBack(campaign)
+        checker = ReadBack(campaign.world, campaign.participants)
         checker._there = {chunk.id: there | {"chunk-that-was-drained"}}
         checker.probe()
         checker._there = {chunk.id: there | {other.name}}
@@ -53,7 +53,7 @@ class Surplus(SynchronousTestCase):
         (chunk,) = [one.chunk for one in named_chunks(grid) if one.chunk.length == 100_000]
         dead = min(where_stored(grid)[chunk.id])
         self.assertTrue(grid.machine(dead).rot(chunk, 0))
-        long_ago = campaign.seconds - 2 * READ_BACK_SECONDS
+        long_ago = campaign.world.seconds - 2 * READ_BACK_SECONDS
         campaign.misfortune.damage.damaged_at[dead, chunk.id] = long_ago
         grid.machine(dead).pause()
         campaign.pass_time(3 * PROBE_SECONDS)
@@ -67,7 +67,8 @@ class Surplus(SynchronousTestCase):
 
 class TheLog(SynchronousTestCase):
     def judge(self, *written: Written) -> Deferred[None]:
-        return Deferred.fromCoroutine(LogOrder(mock.Mock(written=written)).finish())
+        checker = LogOrder(mock.Mock(), mock.Mock(written=written))
+        return Deferred.fromCoroutine(checker.finish())
 
     def test_order(self) -> None:
         """Only changes at the same time may come in either order."""

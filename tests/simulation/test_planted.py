@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.simulation import campaign
+from filegrid.simulation import world
 from filegrid.simulation.campaign import Campaign
 from tests.simulation.planted import PLANTED, Planted
 
@@ -24,7 +24,7 @@ class Found(SynchronousTestCase):
 def _found(bug: Planted) -> Callable[[Found], None]:
     def test(self: Found) -> None:
         bug.plant(self.patch)
-        self.patch(campaign, "CALM_SECONDS", CALM_SECONDS)
+        self.patch(world, "CALM_SECONDS", CALM_SECONDS)
         seeds = range(bug.first_seed, bug.first_seed + MAX_SEEDS)
         results = (Campaign(bug.scenario, seed).run() for seed in seeds)
         found = next((result for result in results if not result.ok), None)

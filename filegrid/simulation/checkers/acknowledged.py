@@ -15,5 +15,5 @@ class Acknowledged(Checker):
     promise = KEPT_PROMISE
 
     async def finish(self) -> None:
-        for actor in self.campaign.actors:
+        for actor in self.participants.actors:
             await actor.check()

@@ -11,8 +11,8 @@ class Alike(Checker):
     promise = "all heads come to the same state by the same log"
 
     async def finish(self) -> None:
-        await self.campaign.becomes("the heads are not alike", self._caught_up)
-        heads = self.campaign.running_heads()
+        await self.world.becomes("the heads are not alike", self._caught_up)
+        heads = self.world.running_heads()
         dumps = [list(head._namespace.reads.iterdump()) for head in heads]
         for number, dump in enumerate(dumps):
             if dump != dumps[0]:
@@ -20,5 +20,5 @@ class Alike(Checker):
                 raise self.broken(f"the first and head {number + 1} differ: {differ[:6]}")
 
     def _caught_up(self) -> bool:
-        heads = self.campaign.running_heads()
+        heads = self.world.running_heads()
         return len({(one._log.last_index, one._log.applied_index) for one in heads}) == 1

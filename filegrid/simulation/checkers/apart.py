@@ -23,11 +23,11 @@ class Apart(Checker):
     promise = "who cannot reach a chunk server keeps nobody else from it"
 
     async def finish(self) -> None:
-        grid = self.campaign.grid
-        if self.campaign.scenario.replication < 2:
+        grid = self.world.grid
+        if self.world.scenario.replication < 2:
             return  # nothing goes from one to another
         client = GridClient(*grid.client_runtime("neighbour"), [*grid.head_addresses])
-        data = self.campaign.rng("apart").randbytes(grid.grid_settings.chunk_bytes)
+        data = self.world.rng("apart").randbytes(grid.grid_settings.chunk_bytes)
         try:
             await client.write_bytes("/apart", data, overwrite=True)
             await self._among_servers(client, data)
@@ -37,28 +37,28 @@ class Apart(Checker):
         await client.close()
 
     async def _among_servers(self, client: GridClient, data: bytes) -> None:
-        network, begun = self.campaign.grid.network, self.campaign.seconds
-        ways = [*permutations([one.name for one in self.campaign.grid.chunk_servers], 2)]
+        network, begun = self.world.grid.network, self.world.seconds
+        ways = [*permutations([one.name for one in self.world.grid.chunk_servers], 2)]
         for here, there in ways:
             network.cut(here, there, both_ways=False)
         try:
             await client.write_bytes("/apart", data, overwrite=True)
         except Unavailable as error:
             raise self.broken(f"a file could not be written: {error}") from error
-        if (took := self.campaign.seconds - begun) > MAX_SECONDS:
+        if (took := self.world.seconds - begun) > MAX_SECONDS:
             raise self.broken(f"a file took {took:.1f} s")
         for here, there in ways:
             network.mend(here, there, both_ways=False)
 
     async def _from_client(self, client: GridClient, data: bytes) -> None:
-        network = self.campaign.grid.network
-        server = self.campaign.grid.chunk_servers[0].name
+        network = self.world.grid.network
+        server = self.world.grid.chunk_servers[0].name
         network.cut("neighbour", server)
         for _ in range(TRIES):
             await client.write_bytes("/apart", data, overwrite=True)
-            await self.campaign.sleep(PAUSE_SECONDS)
-        others = [one.name for one in self.campaign.actors]  # what they met in the storm counts
-        for one in (await self.campaign.status()).chunk_servers:
+            await self.world.sleep(PAUSE_SECONDS)
+        others = [one.name for one in self.participants.actors]  # what they met in the storm counts
+        for one in (await self.participants.operators.status()).chunk_servers:
             if any(name in one.reason for name in others):
                 continue
             if one.name == server and "neighbour" in one.reason:

@@ -10,8 +10,9 @@ from filegrid.net.dial import IDLE_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
     from filegrid.simulation.disk import SimulatedDisk
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 MAX_TIMERS = 5000
 MAX_CONNECTIONS = 500
@@ -26,36 +27,36 @@ class Bounded(Checker):
 
     promise = "queues, timers and connections stay bounded, and nothing leaks"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
-        self._machines = len(campaign.grid.machines)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
+        self._machines = len(world.grid.machines)
         self._timers = self._count_timers()
 
     def _count_timers(self) -> int:
-        return len(self.campaign.grid.clock.getDelayedCalls())
+        return len(self.world.grid.clock.getDelayedCalls())
 
     def probe(self) -> None:
-        timers, connections = self._count_timers(), self.campaign.grid.network.connections
+        timers, connections = self._count_timers(), self.world.grid.network.connections
         if timers > MAX_TIMERS or connections > MAX_CONNECTIONS:
             raise self.broken(f"{timers} timers and {connections} connections")
 
     async def finish(self) -> None:
-        for actor in self.campaign.actors:
+        for actor in self.participants.actors:
             await actor.client.close()
-        await self.campaign.sleep(SETTLED_SECONDS)
-        gone = {actor.name for actor in self.campaign.actors}
-        left = [name for name in self.campaign.grid.network.connected_hosts() if name in gone]
+        await self.world.sleep(SETTLED_SECONDS)
+        gone = {actor.name for actor in self.participants.actors}
+        left = [name for name in self.world.grid.network.connected_hosts() if name in gone]
         if left:
             raise self.broken(f"connections of {left} are left after they were closed")
-        for machine in self.campaign.grid.chunk_servers:
+        for machine in self.world.grid.chunk_servers:
             if isinstance(machine.node, ChunkServer):
-                await self.campaign.becomes(
+                await self.world.becomes(
                     f"{machine.name} has files open that nobody reads or writes",
                     partial(_has_let_go, machine.node, machine.disk),
                 )
-        most = 2 * self._timers * len(self.campaign.grid.machines) // self._machines
+        most = 2 * self._timers * len(self.world.grid.machines) // self._machines
         if self._count_timers() > most:  # chunk servers keep connections to each other for a while
-            await self.campaign.sleep(IDLE_SECONDS + SETTLED_SECONDS)
+            await self.world.sleep(IDLE_SECONDS + SETTLED_SECONDS)
         timers = self._count_timers()
         if timers > most:
             raise self.broken(f"{timers} timers are left of a grid that had {self._timers} once")

@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from filegrid.head.service import Head
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class Checker:
@@ -21,8 +22,9 @@ class Checker:
 
     promise: ClassVar[str]
 
-    def __init__(self, campaign: Campaign) -> None:
-        self.campaign = campaign
+    def __init__(self, world: World, participants: Participants) -> None:
+        self.world = world
+        self.participants = participants
 
     def look(self, leading: Sequence[Head]) -> None:
         """After every event: it must be quick.

@@ -19,7 +19,7 @@ class Enduring(Checker):
     promise = "a node without descriptors or room goes on once it has some"
 
     def probe(self) -> None:
-        for machine in self.campaign.grid.machines:
+        for machine in self.world.grid.machines:
             cause = machine.fatal.__cause__ if machine.fatal is not None else None
             if isinstance(cause, OSError) and cause.errno == errno.ENFILE:
                 raise self.broken(f"{machine.name} ended: {machine.fatal}")

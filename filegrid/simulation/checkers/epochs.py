@@ -15,8 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from filegrid.model import Epoch
-    from filegrid.simulation.campaign import Campaign
     from filegrid.simulation.grid import Machine
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class Epochs(Checker):
@@ -28,19 +29,19 @@ class Epochs(Checker):
 
     promise = "no node goes back to an older epoch"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._votes: dict[Member, Ballot] = {}
         self._fences: dict[tuple[str, bytes], tuple[int, Epoch]] = {}
         self._seen: dict[Machine, object] = {}  # its last vote or fence
-        campaign.misfortune.damage.tell_gone_back = self._forget_fence
+        participants.damage.tell_gone_back = self._forget_fence
 
     def _forget_fence(self, name: str) -> None:
         for key in [key for key in self._fences if key[0] == name]:
             del self._fences[key]
 
     def look(self, leading: Sequence[Head]) -> None:
-        grid, seen = self.campaign.grid, self._seen
+        grid, seen = self.world.grid, self._seen
         for machine in grid.heads:
             head = machine.node
             if isinstance(head, Head):
@@ -58,7 +59,7 @@ class Epochs(Checker):
 
     def _judge_vote(self, member: Member, ballot: Ballot) -> None:
         before = self._votes.get(member)
-        if member in self.campaign.misfortune.damage.outdated:
+        if member in self.participants.damage.outdated:
             return
         if before is not None and ballot != before and ballot.epoch <= before.epoch:
             raise self.broken(f"{member} has {ballot}, and had {before}")
@@ -71,20 +72,20 @@ class Epochs(Checker):
         self._fences[name, incarnation] = fence
 
     def probe(self) -> None:
-        outdated = self.campaign.misfortune.damage.outdated
-        for head in self.campaign.running_heads():
-            if self.campaign.seconds > outdated.get(head._council.me, math.inf):
+        outdated = self.participants.damage.outdated
+        for head in self.world.running_heads():
+            if self.world.seconds > outdated.get(head._council.me, math.inf):
                 raise self.broken(f"{head._council.me} lost what it said, and takes part")
 
     async def finish(self) -> None:
-        await self.campaign.becomes("not all chunk servers obey the leader", self._all_obey)
+        await self.world.becomes("not all chunk servers obey the leader", self._all_obey)
 
     def _all_obey(self) -> bool:
-        leader = self.campaign.grid.leading()
+        leader = self.world.grid.leading()
         if leader is None:
             return False
         leadership = leader._namespace.registers().lineage, leader._council.leader_epoch
-        servers = [machine.node for machine in self.campaign.grid.chunk_servers]
+        servers = [machine.node for machine in self.world.grid.chunk_servers]
         return all(
             isinstance(one, ChunkServer) and one._fence._stored == leadership for one in servers
         )

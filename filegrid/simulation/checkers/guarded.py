@@ -26,12 +26,14 @@ class Guarded(Checker):
     promise = RIGHTS_PROMISE
 
     async def finish(self) -> None:
-        grid = self.campaign.grid
-        if not self.campaign.scenario.has_guest:
+        grid = self.world.grid
+        if not self.world.scenario.has_guest:
             return
         stranger = GridClient(*grid.client_runtime("stranger"), [*grid.head_addresses])
         session = stranger.access.session
-        known = [one async for one in self.campaign.operators.client.walk("/") if not one.is_folder]
+        known = [
+            one async for one in self.participants.operators.client.walk("/") if not one.is_folder
+        ]
         for file in known[:MAX_FILES]:
             guess = Manifest(content_id=file.content_id, knows_parts=True)
             await self._refused(f"the chunks of {file.path}", session.call(guess, ManifestPage))

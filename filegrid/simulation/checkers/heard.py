@@ -20,19 +20,19 @@ class Heard(Checker):
     promise = "a head that hears no chunk server leads only where no other hears more"
 
     async def finish(self) -> None:
-        campaign, grid = self.campaign, self.campaign.grid
+        world, grid = self.world, self.world.grid
         old = grid.leader()
         if old is None or len(grid.heads) < 2:
             return
         for server in grid.chunk_servers:
             grid.network.cut(old.name, server.name)
         most_seconds = old.settings.chunk.suspect_seconds + MAX_HOLD_SECONDS + MAX_SECONDS
-        begun = campaign.seconds
+        begun = world.seconds
         while (leader := grid.leader()) in (None, old):
-            if campaign.seconds - begun > most_seconds:
+            if world.seconds - begun > most_seconds:
                 raise self.broken(f"{old.name} has heard none for {most_seconds:g} s, and leads")
-            await campaign.sleep(0.1)
-        await campaign.sleep(STEADY_SECONDS)
+            await world.sleep(0.1)
+        await world.sleep(STEADY_SECONDS)
         if grid.leader() is not leader:
             raise self.broken("two heads take turns")
         for server in grid.chunk_servers:

@@ -10,7 +10,8 @@ from filegrid.simulation.checkers.checker import Checker
 from filegrid.simulation.stored import named_chunks, where_stored
 
 if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class Kept(Checker):
@@ -22,20 +23,20 @@ class Kept(Checker):
 
     promise = "an acknowledged file keeps its replicas, and the collector takes none that it needs"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._wiped: Counter[ChunkId] = Counter()  # since it was whole the last time
         self._rotten: Counter[ChunkId] = Counter()  # nobody knows when that is found
         self._whole: dict[ChunkId, int] = {}  # replicas that were there
-        campaign.misfortune.damage.tell_wiped = self._wiped.update
-        campaign.misfortune.damage.tell_rotten = self._rotten.update
+        participants.damage.tell_wiped = self._wiped.update
+        participants.damage.tell_rotten = self._rotten.update
 
     def probe(self) -> None:
-        named = named_chunks(self.campaign.grid)
+        named = named_chunks(self.world.grid)
         if named is None:
             return
-        there = where_stored(self.campaign.grid)
-        settings = self.campaign.grid.grid_settings
+        there = where_stored(self.world.grid)
+        settings = self.world.grid.grid_settings
         # Where the grid keeps fewer, a chunk was published with those, and its folder may have said
         # later that it wants more. (Its folder cannot have wanted fewer: see the steward.)
         published = min(settings.min_replicas, settings.replication)

@@ -10,7 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from filegrid.head.service import Head
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class OneLeader(Checker):
@@ -18,8 +19,8 @@ class OneLeader(Checker):
 
     promise = "at most one leader serves in an epoch"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._last: tuple[str, int] | None = None
         self._of_epoch: dict[int, str] = {}
 
@@ -32,7 +33,7 @@ class OneLeader(Checker):
             if (name, epoch) == self._last:
                 return
             self._last = (name, epoch)
-            self.campaign.note(f"{name} leads in epoch {epoch}")
+            self.world.note(f"{name} leads in epoch {epoch}")
             other = self._of_epoch.setdefault(epoch, name)
             if other != name:
                 raise self.broken(f"{other} and {name} served in epoch {epoch}")

@@ -11,7 +11,8 @@ from filegrid.simulation.checkers.checker import Checker
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 LOOK_SECONDS = 0.1
 MAX_SECONDS = 3.0
@@ -29,13 +30,13 @@ class Led(Checker):
 
     promise = "where a majority of the heads is well, one of them soon leads"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
-        self._led_at = self._next_look = campaign.seconds
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
+        self._led_at = self._next_look = world.seconds
         self._well_since: dict[_Majority, float] = {}
 
     def look(self, leading: Sequence[Head]) -> None:
-        now = self.campaign.seconds
+        now = self.world.seconds
         if leading:
             self._led_at = now
         if now < self._next_look:
@@ -45,7 +46,7 @@ class Led(Checker):
         self._well_since = {heads: before.get(heads, now) for heads in self._majorities()}
         # Heads that have just started give no vote for the time of a lease.
         steady = [heads for heads, since in self._well_since.items() if since < now]
-        for actor in self.campaign.actors:
+        for actor in self.participants.actors:
             if not any(self._hear(actor.name, heads) for heads in steady):
                 actor.unheard_at = now
         for heads, since in self._well_since.items():
@@ -56,7 +57,7 @@ class Led(Checker):
                 raise self.broken(f"{names} are well, and nobody has led for {waited:.1f} s")
 
     def _majorities(self) -> Iterator[_Majority]:
-        grid = self.campaign.grid
+        grid = self.world.grid
         well = [one.node for one in grid.heads if one.is_well and isinstance(one.node, Head)]
         if not well:
             return
@@ -68,8 +69,8 @@ class Led(Checker):
 
     def _hear_each_other(self, heads: _Majority) -> bool:
         names = [head._identity.name for head in heads]
-        return self.campaign.grid.network.hear_each_other(names)
+        return self.world.grid.network.hear_each_other(names)
 
     def _hear(self, client: str, heads: _Majority) -> bool:
-        network = self.campaign.grid.network
+        network = self.world.grid.network
         return all(network.hear_each_other((client, head._identity.name)) for head in heads)

@@ -26,21 +26,21 @@ class Linearizable(Checker):
     promise = "the namespace is linearizable"
 
     async def finish(self) -> None:
-        for path, history in self.campaign.shared.histories.items():
+        for path, history in self.participants.shared.histories.items():
             changes = (one for one in history if one.kind in (Kind.WRITE, Kind.APPEND, Kind.CHANGE))
             written = {part for one in changes for part in parts(one.value or "")}
             found = {part for one in history for part in parts(one.value or "")}
             if strange := found - written:
                 raise Broken(BYTES_PROMISE, f"nobody wrote {strange} to {path}")
             self._judge(path, history, None)
-        for top, calls in self.campaign.trees.histories.items():
+        for top, calls in self.participants.trees.histories.items():
             self._judge(f"/{top}", calls, EMPTY_TREE)
 
     def _judge(self, path: str, history: Sequence[Step[S]], initial: S) -> None:
         try:
             explained = is_linearizable(history, initial)
         except TooLong as error:
-            self.campaign.note(f"{path} is not judged: {error}")
+            self.world.note(f"{path} is not judged: {error}")
             return
         if not explained:
             told = "\n".join(str(one) for one in sorted(history, key=lambda one: one.began))

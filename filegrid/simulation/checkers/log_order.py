@@ -16,7 +16,7 @@ class LogOrder(Checker):
     async def finish(self) -> None:
         under_way: list[tuple[float, int]] = []
         last = 0  # of those that had ended
-        for one in sorted(self.campaign.written):
+        for one in sorted(self.participants.written):
             while under_way and under_way[0][0] < one.began:
                 last = max(last, heappop(under_way)[1])
             if one.version <= last:

@@ -27,12 +27,12 @@ class Prompt(Checker):
     promise = "a stalled chunk server keeps nobody waiting"
 
     async def finish(self) -> None:
-        grid = self.campaign.grid
-        replication = self.campaign.scenario.replication
+        grid = self.world.grid
+        replication = self.world.scenario.replication
         if replication < 2 or len(grid.chunk_servers) <= replication:
             return
         client = GridClient(*grid.client_runtime("latecomer"), [*grid.head_addresses])
-        data = self.campaign.rng("prompt").randbytes(grid.grid_settings.chunk_bytes + 1000)
+        data = self.world.rng("prompt").randbytes(grid.grid_settings.chunk_bytes + 1000)
         try:
             await client.write_bytes("/prompt", data)
         except NoSpace:  # nothing to judge in a grid that is full
@@ -49,8 +49,8 @@ class Prompt(Checker):
         await client.close()
 
     async def _timed(self, what: str, work: Coroutine[Deferred[Any], Any, Any]) -> Any:
-        begun = self.campaign.seconds
+        begun = self.world.seconds
         found = await work
-        if (took := self.campaign.seconds - begun) > MAX_SECONDS:
+        if (took := self.world.seconds - begun) > MAX_SECONDS:
             raise self.broken(f"{what} took {took:.1f} s")
         return found

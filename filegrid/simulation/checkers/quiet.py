@@ -10,7 +10,8 @@ from zope.interface import implementer
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 @implementer(ILogObserver)
@@ -19,8 +20,8 @@ class Quiet(Checker):
 
     promise = "nothing is swallowed: no error is unexpected"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._failures: list[str] = []
         globalLogPublisher.addObserver(self)
 

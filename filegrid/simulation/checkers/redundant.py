@@ -14,27 +14,27 @@ class Redundant(Checker):
     promise = "the grid comes back to full redundancy, and gives back all other space"
 
     async def finish(self) -> None:
-        await self.campaign.becomes("the head counts too few replicas", self._is_counted_whole)
-        await self.campaign.becomes("replicas on the disks are not those wanted", self._is_whole)
-        for machine in self.campaign.grid.chunk_servers:
+        await self.world.becomes("the head counts too few replicas", self._is_counted_whole)
+        await self.world.becomes("replicas on the disks are not those wanted", self._is_whole)
+        for machine in self.world.grid.chunk_servers:
             assert isinstance(machine.node, ChunkServer)
             chunks, _ = machine.node._inventory.page(b"", 1 << 30)
             errors = machine.node._store.verify_many(chunks)
             for chunk, error in zip(chunks, errors, strict=True):
                 # Of what has rotten nobody knows until it is read.
-                if error and not self.campaign.misfortune.damage.is_rotten(machine, chunk.id):
+                if error and not self.participants.damage.is_rotten(machine, chunk.id):
                     raise self.broken(f"{chunk.id.hex()} on {machine.name}: {error}")
 
     async def _is_counted_whole(self) -> bool:
-        counts = (await self.campaign.status()).chunks
+        counts = (await self.participants.operators.status()).chunks
         whole = counts.healthy == counts.total and not counts.in_one_rack
         return whole and not counts.repairing
 
     async def _is_whole(self) -> bool:
-        leader, named = self.campaign.grid.leading(), named_chunks(self.campaign.grid)
+        leader, named = self.world.grid.leading(), named_chunks(self.world.grid)
         if named is None or leader is None:
             return False
-        there = where_stored(self.campaign.grid)
+        there = where_stored(self.world.grid)
         racks = {
             one.name: one.rack for one in leader._roster if not leader._roster.is_gone(one.name)
         }
@@ -46,6 +46,8 @@ class Redundant(Checker):
             if len({racks.get(name) for name in holders}) < min(fewest, one.scheme.replicas):
                 return False
         if there:
-            await self.campaign.operators.read_warnings((await self.campaign.status()).warnings)
+            await self.participants.operators.read_warnings(
+                (await self.participants.operators.status()).warnings
+            )
         # What a client began stays while nobody can tell whether it goes on.
         return len([*leader._namespace.publishable(there)]) == len(there)

@@ -15,7 +15,8 @@ from filegrid.simulation.disk import SimulatedDisk
 
 if TYPE_CHECKING:
     from filegrid.head.service import Head
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 GROUP_START_BYTES = 48
 """Of a group in the log: wherever a byte of these changes, all of it is lost."""
@@ -34,12 +35,12 @@ class Restorable(Checker):
 
     promise = "a grid can be restored from one head, also where its log is damaged"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
-        self._random = campaign.rng("restoring")
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
+        self._random = world.rng("restoring")
 
     def probe(self) -> None:
-        machine, head = self.campaign.grid.leader(), self.campaign.grid.leading()
+        machine, head = self.world.grid.leader(), self.world.grid.leading()
         if machine is None or head is None or not head._namespace._fresh:
             return  # nothing is in the log alone
         if head._log.applied_index < head._log.last_index or head._namespace.is_held:

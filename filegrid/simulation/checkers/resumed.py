@@ -18,16 +18,16 @@ class Resumed(Checker):
     promise = "a head that starts again soon has all that is committed"
 
     async def finish(self) -> None:
-        campaign, grid = self.campaign, self.campaign.grid
+        world, grid = self.world, self.world.grid
         leader = grid.leading()
         followers = [one for one in grid.heads if one.node is not leader]
         if leader is None or len(followers) < 2:
             return  # the leader needs them all
         machine, committed = followers[-1], leader._log.commit_index
         machine.crash()
-        await campaign.sleep(AWAY_SECONDS)
-        campaign.misfortune.restart(machine)
-        await campaign.sleep(RESUMES_SECONDS)
+        await world.sleep(AWAY_SECONDS)
+        self.participants.control.restart(machine)
+        await world.sleep(RESUMES_SECONDS)
         applied = machine.node._log.applied_index if isinstance(machine.node, Head) else 0
         if applied < committed:
             raise self.broken(f"{machine.name} has applied {applied} of {committed}")

@@ -12,7 +12,8 @@ from filegrid.simulation.stored import named_chunks, where_stored
 
 if TYPE_CHECKING:
     from filegrid.model import Chunk, ChunkId
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 READ_BACK_SECONDS = 30.0
 """A replica that is damaged later than this before the removal of another may have been read back
@@ -28,24 +29,22 @@ class ReadBack(Checker):
 
     promise = "a surplus replica goes only where those that stay are good"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._there: dict[ChunkId, set[str]] = {}
         self._wanted: dict[ChunkId, int] = {}
         self._probed_at = 0.0
 
     def probe(self) -> None:
-        named, damage = named_chunks(self.campaign.grid), self.campaign.misfortune.damage
+        named, damage = named_chunks(self.world.grid), self.participants.damage
         if named is None:
             return
-        before, self._there = self._there, where_stored(self.campaign.grid)
-        before_at, self._probed_at = self._probed_at, self.campaign.seconds
-        wanted_before, self._wanted = (
-            self._wanted,
-            {one.chunk.id: one.scheme.replicas for one in named},
-        )
+        before, self._there = self._there, where_stored(self.world.grid)
+        before_at, self._probed_at = self._probed_at, self.world.seconds
+        wanted_before = self._wanted
+        self._wanted = {one.chunk.id: one.scheme.replicas for one in named}
         emptied = {name for name, at in damage.emptied_at.items() if at >= before_at}
-        here = {machine.name for machine in self.campaign.grid.chunk_servers}
+        here = {machine.name for machine in self.world.grid.chunk_servers}
         for one in named:
             chunk_id, there = one.chunk.id, self._there.get(one.chunk.id, set())
             had = before.get(chunk_id, set())
@@ -69,10 +68,10 @@ class ReadBack(Checker):
 
     def _is_long_corrupt(self, chunk: Chunk, name: str) -> bool:
         """Return whether the replica is corrupt, and was so before any recent verification."""
-        damaged_at = self.campaign.misfortune.damage.damaged_at.get((name, chunk.id), math.inf)
+        damaged_at = self.participants.damage.damaged_at.get((name, chunk.id), math.inf)
         if damaged_at >= self._probed_at - READ_BACK_SECONDS:
             return False
-        node = self.campaign.grid.machine(name).node
+        node = self.world.grid.machine(name).node
         if not isinstance(node, ChunkServer):
             return False
         (error,) = node._store.verify_many([chunk])  # it may have been replaced by a good one

@@ -14,7 +14,8 @@ if TYPE_CHECKING:
     from filegrid.head.servers.roster import Roster
     from filegrid.head.service import Head
     from filegrid.model import ChunkId
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class Thrift(Checker):
@@ -25,8 +26,8 @@ class Thrift(Checker):
 
     promise = "a replica that was not reported yet is not missing"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._running: set[ChunkId] = set()
 
     def look(self, leading: Sequence[Head]) -> None:
@@ -42,7 +43,7 @@ class Thrift(Checker):
         if chunk_id not in leader._redundancy.deficits:
             return  # it is moved
         now = leader._runtime.clock.seconds()
-        for machine in self.campaign.grid.chunk_servers:
+        for machine in self.world.grid.chunk_servers:
             node = machine.node
             has_it = isinstance(node, ChunkServer) and node._inventory.get(chunk_id) is not None
             if has_it and _is_waited_for(leader._roster, machine.name, now):

@@ -26,11 +26,11 @@ class Ticketed(Checker):
     promise = "with grants, chunk servers serve a client only with a ticket of its own"
 
     async def finish(self) -> None:
-        grid, operator = self.campaign.grid, self.campaign.operators.client
-        if not self.campaign.scenario.has_guest:
+        grid, operator = self.world.grid, self.participants.operators.client
+        if not self.world.scenario.has_guest:
             return
         # They are told after the first grant, and that may have come amid the storm.
-        await self.campaign.becomes("not all chunk servers want tickets", self._all_closed)
+        await self.world.becomes("not all chunk servers want tickets", self._all_closed)
         thief = GridClient(*grid.client_runtime("thief"), [*grid.head_addresses])
         known = [one async for one in operator.walk("/") if one.chunk_count]
         for file in known[:MAX_FILES]:
@@ -41,7 +41,7 @@ class Ticketed(Checker):
         await thief.close()
 
     def _all_closed(self) -> bool:
-        servers = [machine.node for machine in self.campaign.grid.chunk_servers]
+        servers = [machine.node for machine in self.world.grid.chunk_servers]
         return all(isinstance(one, ChunkServer) and one._gate.is_closed for one in servers)
 
     async def _ask(self, thief: GridClient, placed: Placed, ticket: bytes) -> None:

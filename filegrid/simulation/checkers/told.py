@@ -15,7 +15,8 @@ from filegrid.model import Role
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 TIMEOUT_SECONDS = 3.0
 
@@ -30,17 +31,17 @@ class Told(Checker):
 
     promise = "whoever watches is told of each change once it is made, in order, and of each once"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
-        runtime, identity = campaign.grid.client_runtime("watcher", Role.OPERATOR)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
+        runtime, identity = world.grid.client_runtime("watcher", Role.OPERATOR)
         self._client = GridClient(
-            runtime, identity, [*campaign.grid.head_addresses], timeout_seconds=TIMEOUT_SECONDS
+            runtime, identity, [*world.grid.head_addresses], timeout_seconds=TIMEOUT_SECONDS
         )
         self._watch = self._client.watch("/")
         self._begun: tuple[float, int] | None = None  # when, and after which change
         self._told: list[Change] = []
         self._watching = Deferred.fromCoroutine(self._follow())
-        self._watching.addErrback(campaign.failed)
+        self._watching.addErrback(world.failed)
 
     async def _follow(self) -> None:
         with suppress(CancelledError):
@@ -48,20 +49,20 @@ class Told(Checker):
                 try:
                     await self._watch
                     if self._begun is None:
-                        self._begun = self.campaign.seconds, self._watch.since or 0
+                        self._begun = self.world.seconds, self._watch.since or 0
                     change = await self._watch.next()
                     assert change is not None
                     self._told.append(change)
                 except NOT_NOW:
-                    await self.campaign.sleep(PAUSE_SECONDS)
+                    await self.world.sleep(PAUSE_SECONDS)
 
     async def finish(self) -> None:
-        await self.campaign.becomes("who watches is not told all", self._has_caught_up)
+        await self.world.becomes("who watches is not told all", self._has_caught_up)
         self._watching.cancel()
         await self._client.close()
         assert self._begun is not None
         begun, first = self._begun
-        leader = self.campaign.grid.leading()  # others may not have heard of the last ones
+        leader = self.world.grid.leading()  # others may not have heard of the last ones
         assert leader is not None
         kept = leader._namespace.changes_after(first, 10**6)
         noted = [one.number for one in kept if one.kind in FILE_KINDS]
@@ -70,12 +71,12 @@ class Told(Checker):
             differ = sorted(set(told) ^ set(noted))
             raise self.broken(f"{len(told)} of {len(noted)} were told, in order or not: {differ}")
         versions = {one.version for one in self._told}
-        for one in self.campaign.written:
+        for one in self.participants.written:
             if one.began > begun and one.version not in versions:
                 raise self.broken(f"{one} was acknowledged, and nobody was told")
 
     def _has_caught_up(self) -> bool:
-        leader = self.campaign.grid.leading()
+        leader = self.world.grid.leading()
         if leader is None or self._begun is None:
             return False
         left = leader._namespace.changes_after(self._watch.since or 0, 10**6, as_kept=True)

@@ -17,22 +17,22 @@ class Undisturbed(Checker):
     promise = "a head that was cut off disturbs nobody"
 
     async def finish(self) -> None:
-        campaign, network = self.campaign, self.campaign.grid.network
+        world, network = self.world, self.world.grid.network
         before = self._leadership()
-        followers = [one for one in campaign.running_heads() if not one.leads]
+        followers = [one for one in world.running_heads() if not one.leads]
         if len(followers) < 2:
             return  # the leader needs them all
         head = followers[-1]
         lease_seconds = head._council._bully._timing.lease_seconds
         network.isolate(head._identity.name)
-        await campaign.sleep(CUT_OFF_LEASES * lease_seconds)
+        await world.sleep(CUT_OFF_LEASES * lease_seconds)
         network.rejoin(head._identity.name)
-        await campaign.sleep(BACK_LEASES * lease_seconds)
+        await world.sleep(BACK_LEASES * lease_seconds)
         if (after := self._leadership()) != before:
             raise self.broken(f"{head._identity.name} was away, and {before} became {after}")
 
     def _leadership(self) -> str:
-        leader = self.campaign.grid.leading()
+        leader = self.world.grid.leading()
         if leader is None:
             return "nobody"
         return f"{leader._identity.name} in epoch {leader._council.leader_epoch}"

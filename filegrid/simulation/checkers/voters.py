@@ -12,7 +12,8 @@ if TYPE_CHECKING:
 
     from filegrid.election.quorum import Member
     from filegrid.head.service import Head
-    from filegrid.simulation.campaign import Campaign
+    from filegrid.simulation.participants import Participants
+    from filegrid.simulation.world import World
 
 
 class OneByOne(Checker):
@@ -24,8 +25,8 @@ class OneByOne(Checker):
 
     promise = "the heads that vote change one at a time, each change committed before the next"
 
-    def __init__(self, campaign: Campaign) -> None:
-        super().__init__(campaign)
+    def __init__(self, world: World, participants: Participants) -> None:
+        super().__init__(world, participants)
         self._seen: dict[Member, int] = {}
 
     def look(self, leading: Sequence[Head]) -> None:

@@ -1,0 +1,69 @@
+"""Operations that all fault injectors share: choosing a target and scheduling the recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from filegrid.errors import GridError, UnsupportedVersion
+from filegrid.simulation.grid import Machine
+from filegrid.simulation.scenario import Strike, pick
+from filegrid.simulation.world import World
+
+MAX_CHUNK_SERVERS_DOWN = 2
+"""With more there would be nothing to do for the clients."""
+
+
+class FaultControl:
+    """Decides when faults may happen, which machine they hit, and when they end."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._grid = world.grid
+        self._spared_until = 0.0
+
+    def spare(self, seconds: float) -> None:
+        """Nothing befalls anybody for so long."""
+        self._spared_until = self._grid.clock.seconds() + seconds
+
+    def may_strike(self) -> bool:
+        """Whether the storm lasts, and nobody is spared."""
+        return not self._world.calm and self._grid.clock.seconds() >= self._spared_until
+
+    def head(self, strike: Strike) -> Machine | None:
+        """The leader more often than others."""
+        leader = self._grid.leader()
+        if leader is not None and strike.whom < 0.5:
+            return leader
+        return pick(self._grid.heads, 2 * strike.whom % 1)
+
+    def chunk_server(self, strike: Strike) -> Machine | None:
+        down = [one for one in self._grid.chunk_servers if one.node is None]
+        if len(down) >= MAX_CHUNK_SERVERS_DOWN:
+            return None
+        return pick(self._grid.chunk_servers, strike.whom)
+
+    def health_node(self, strike: Strike) -> Machine | None:
+        return pick(self._grid.health_nodes, strike.whom)
+
+    def restart_later(self, strike: Strike, machine: Machine) -> None:
+        self.later(strike, lambda: self.restart(machine))
+
+    def restart(self, machine: Machine) -> None:
+        if machine.node is None and machine in self._grid.machines:
+            self._world.note(f"start {machine.name}")
+            machine.disk.heal()
+            machine.kill()  # where it was told to stop and has not ended yet
+            try:
+                machine.start().addErrback(self._world.failed)
+            except GridError as error:
+                self._world.note(f"{machine.name} does not start: {error}")
+                if machine.is_first_release and isinstance(error, UnsupportedVersion):
+                    machine.is_first_release = False  # there is no way back any more
+                    self.restart(machine)
+
+    def later(self, strike: Strike, work: Callable[[], object]) -> None:
+        def unless_healed() -> None:
+            if not self._world.calm:
+                work()
+
+        self._grid.clock.callLater(strike.seconds, unless_healed)

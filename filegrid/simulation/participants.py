@@ -1,0 +1,38 @@
+"""The clients and fault injectors of one run, as the checkers see them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from filegrid.simulation.actor import Actor, Written
+from filegrid.simulation.damage import Damage
+from filegrid.simulation.fault_control import FaultControl
+from filegrid.simulation.neighbours import Trees
+from filegrid.simulation.operators import Operators
+from filegrid.simulation.shared import Shared
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Participants:
+    """The objects that act on the grid, and their records of what they did.
+
+    :ivar operators: the simulated operators, whose client may send any request.
+    :ivar control: restarts the nodes that a drill has stopped.
+    :ivar damage: the injector of disk faults, which records the replicas that it destroyed.
+    :ivar actors: the clients that run the workload.
+    :ivar shared: the history of each file that all clients change.
+    :ivar trees: the history of each folder that all clients change.
+    """
+
+    operators: Operators
+    control: FaultControl
+    damage: Damage
+    actors: Sequence[Actor]
+    shared: Shared
+    trees: Trees
+
+    @property
+    def written(self) -> list[Written]:
+        """The acknowledged writes of all clients."""
+        return [one for actor in self.actors for one in actor.written]
