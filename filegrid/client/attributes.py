@@ -26,6 +26,14 @@ def of_local(info: os.stat_result, link: bytes = b"") -> Attributes:
     return attributes
 
 
+def merged_with_local(info: os.stat_result, attributes: Attributes | None) -> Attributes:
+    """Return the mode and time of a local file, overlaid with `attributes`."""
+    merged = of_local(info)
+    if attributes is not None:
+        merged.MergeFrom(attributes)
+    return merged
+
+
 def of_words(
     path: AnyPath, content_type: str | None, metadata: Mapping[str, str] | None
 ) -> Attributes | None:

@@ -16,15 +16,10 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.python.failure import Failure
 
 from filegrid.errors import Cancelled, Unavailable
-from filegrid.model import BLOCK_BYTES
 from filegrid.net.tasks import Tasks
 from filegrid.trace import current, enter, joint
 
 T = TypeVar("T")
-
-MAX_CHUNK_BYTES = 2 * BLOCK_BYTES
-"""Of a chunk that travels with others. A longer one would cost a slow uplink more, at each server
-once, than a pipeline's round trips."""
 
 
 class Asked(Generic[T]):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from types import TracebackType
@@ -23,6 +23,7 @@ from filegrid.client.shares import WEEK_SECONDS, Share
 from filegrid.client.stat import FolderPolicy, KeyPage, Stat, Trashed
 from filegrid.client.walk import Walk
 from filegrid.client.watch import BlockingWatch, Change
+from filegrid.errors import GridError
 from filegrid.runtime import Bytes
 
 if TYPE_CHECKING:
@@ -109,6 +110,24 @@ class Grid:
                 file.write(piece)
         assert file.published is not None
         return file.published
+
+    def put_many(
+        self,
+        files: Iterable[tuple[str | os.PathLike[str] | bytes, AnyPath]],
+        *,
+        replication: int | None = None,
+        overwrite: bool = False,
+    ) -> list[Stat | GridError]:
+        """Upload many files concurrently, and return the :class:`Stat` or the error of each.
+
+        :param files: pairs of a source and a grid path. A source is the path of a local file, or
+            the content as bytes.
+        :raises Unavailable: if the grid cannot be reached; some files may have been written.
+        """
+        listed = [*files]  # a generator may block, so it must not run on the reactor
+        return self.runner.run(
+            lambda: self.client.put_many(listed, replication=replication, overwrite=overwrite)
+        )
 
     def writer(self, path: AnyPath, *, overwrite: bool = False, **choices: Any) -> GridWriter:
         """A new file, written to as by :meth:`open`.

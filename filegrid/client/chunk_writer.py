@@ -6,11 +6,11 @@ from collections.abc import Awaitable, Callable
 
 from filegrid.client.allocation import Allocator
 from filegrid.client.attempt import Attempt
-from filegrid.client.batching import MAX_CHUNK_BYTES
 from filegrid.client.context import MAX_TICKETS, Context
 from filegrid.client.patience import Patience, in_vain
 from filegrid.client.payload import Payload
 from filegrid.client.pipeline import Pipeline
+from filegrid.client.write_policy import is_batched
 from filegrid.errors import GridError, TicketRefused, Unavailable
 from filegrid.model import Chunk
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
@@ -50,7 +50,7 @@ class ChunkWriter:
         origin.MergeFrom(place)
         context, allocator = self._context, self._allocator
         send: Callable[[], Awaitable[Attempt]]
-        if payload.in_memory and payload.length <= MAX_CHUNK_BYTES:
+        if is_batched(payload.length, in_memory=payload.in_memory):
             send = await context.small_writes.sender(
                 allocator.session, allocator.replication, origin, payload.read(0, payload.length)
             )

@@ -11,6 +11,7 @@ from filegrid.client.manifest import Manifest
 from filegrid.client.reader import AHEAD_BYTES, SEGMENT_BYTES, Reader
 from filegrid.client.span import Span
 from filegrid.client.stat import Stat
+from filegrid.errors import IsAFolder
 from filegrid.model import digests_of
 from filegrid.protocol.wire import head_pb2 as wire
 
@@ -21,6 +22,7 @@ class Content:
     :ivar stat: of that version.
     :ivar given: all of a short file, where it came along and is what the file's digest says.
         Otherwise None, and reading gets it, or tells what is wrong.
+    :ivar takes_parts: whether the head allows an append to add an extent to the last chunk.
     :param first_page: of the manifest, where it is known already.
     """
 
@@ -28,6 +30,7 @@ class Content:
         self, context: Context, stat: Stat, first_page: wire.ManifestPage | None = None
     ) -> None:
         self.stat = stat
+        self.takes_parts = False
         self.given = _whole(stat, first_page)
         self._context = context
         self._first_page = first_page
@@ -98,6 +101,29 @@ class Content:
             start,
             length if end is None else min(end, length),
         )
+
+
+async def open_content(context: Context, path: str) -> Content:
+    """Open the version that a file has now.
+
+    :raises NoSuchPath: if the path does not exist.
+    :raises IsAFolder: if it is a folder.
+    """
+    opened = await context.lookups.open(path)
+    stat = Stat.from_wire(opened.node)
+    if stat.is_folder:
+        raise IsAFolder("this is a folder", stat.path)
+    content = Content(context, stat, opened.page)
+    content.takes_parts = opened.takes_parts
+    return content
+
+
+async def look_up(context: Context, path: str) -> Stat:
+    """Return the current state of a path.
+
+    :raises NoSuchPath: if the path does not exist.
+    """
+    return Stat.from_wire(await context.lookups.find(path))
 
 
 def _whole(stat: Stat, page: wire.ManifestPage | None) -> bytes | None:

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from functools import partial
 
-from filegrid.client.ingest import Ingest
 from filegrid.client.joint import Joint
 from filegrid.client.naming import Names
 from filegrid.client.paths import AnyPath, normal
 from filegrid.client.stat import Stat
 from filegrid.client.walking import FILES_IN_FLIGHT, Report, one_file, visit_all
 from filegrid.client.window import Window
+from filegrid.client.writer import FileWriter
 from filegrid.errors import GridError, InvalidRequest, NotAFolder, Unavailable
 from filegrid.protocol.wire.values_pb2 import MakeFolder, Node
 
@@ -46,7 +46,7 @@ async def copy_entry(
 ) -> None:
     """Copy a file or link to `path`. A link is not followed."""
     if entry.kind == "link":
-        ingest = Ingest(
+        ingest = FileWriter(
             context=client.context,
             path=path,
             replication=None,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from datetime import datetime
@@ -15,11 +15,11 @@ from filegrid.client.accounts import Accounts
 from filegrid.client.attributes import of_words
 from filegrid.client.avoided import Avoided
 from filegrid.client.awake import AwakeClock
-from filegrid.client.content import Content
+from filegrid.client.batch_writer import BatchWriter
+from filegrid.client.content import Content, open_content
 from filegrid.client.context import Context
 from filegrid.client.copying import copy_folder
 from filegrid.client.digests import DigestCache
-from filegrid.client.ingest import Ingest, open_content
 from filegrid.client.joint import Joint
 from filegrid.client.key_session import KeySession
 from filegrid.client.naming import Names
@@ -32,6 +32,7 @@ from filegrid.client.stat import Stat
 from filegrid.client.supervision import Supervision
 from filegrid.client.tracing import traced
 from filegrid.client.upload import StreamUpload
+from filegrid.client.writer import FileWriter
 from filegrid.client_config import find_client_config, load_client
 from filegrid.errors import GridError, InvalidRequest, WrongGrid
 from filegrid.known_heads import KnownHeads
@@ -202,18 +203,18 @@ class GridClient(Names, Supervision):
         :raises SourceChanged: where the local file changed otherwise; nothing is published.
         """
         said = of_words(path, content_type, metadata)
-        ingest = self._ingest(
+        writer = self.file_writer(
             path,
-            replication,
-            overwrite,
+            replication=replication,
+            overwrite=overwrite,
             moved=moved,
             noted=noted,
             attributes=said,
             if_version=if_version,
         )
         if isinstance(source, (str, os.PathLike)):
-            return await ingest.from_path(Path(source))
-        return await ingest.from_stream(source)
+            return await writer.from_path(Path(source))
+        return await writer.from_stream(source)
 
     async def write_bytes(
         self,
@@ -228,8 +229,41 @@ class GridClient(Names, Supervision):
     ) -> Stat:
         """Make `data` the contents of the file `path`; as :meth:`put`."""
         said = of_words(path, content_type, metadata)
-        ingest = self._ingest(path, replication, overwrite, attributes=said, if_version=if_version)
-        return await ingest.from_bytes(data)
+        writer = self.file_writer(
+            path,
+            replication=replication,
+            overwrite=overwrite,
+            attributes=said,
+            if_version=if_version,
+        )
+        return await writer.from_bytes(data)
+
+    async def put_many(
+        self,
+        files: Iterable[tuple[str | os.PathLike[str] | bytes, AnyPath]],
+        *,
+        replication: int | None = None,
+        overwrite: bool = False,
+    ) -> list[Stat | GridError]:
+        """Upload many files concurrently; small ones share their requests to the heads.
+
+        Each file is a separate change, so one that fails does not stop the others. For example::
+
+            await client.put_many([("notes.txt", "/lab/notes"), (b"42", "/lab/answer")])
+
+        :param files: pairs of a source and a grid path. A source is the path of a local file, or
+            the content as bytes.
+        :param replication: replicas of each chunk; None follows each folder's policy.
+        :param overwrite: whether existing files may be replaced.
+        :returns: the :class:`Stat` or the error of each file, in the order of `files`.
+        :raises InvalidPath: if a grid path is malformed; nothing is written.
+        :raises InvalidRequest: if a grid path occurs twice; nothing is written.
+        :raises Unavailable: if the grid cannot be reached; some files may have been written.
+        """
+        writer = self.batch_writer(replication=replication, overwrite=overwrite)
+        return await writer.write_all(
+            [(one if isinstance(one, bytes) else Path(one), normal(path)) for one, path in files]
+        )
 
     async def append(self, path: AnyPath, data: Bytes) -> Stat:
         """Add `data` at the end of a file, which is made where it is missing.
@@ -289,19 +323,19 @@ class GridClient(Names, Supervision):
         :param chunk_bytes: length of its chunks, a multiple of 64 KiB; None for the grid's usual
             one. Files of whole chunks that are alike can be joined without moving a byte.
         """
-        ingest = self._ingest(
+        writer = self.file_writer(
             path,
-            replication,
-            overwrite,
+            replication=replication,
+            overwrite=overwrite,
             attributes=of_words(path, content_type, metadata),
             if_version=if_version,
             chunk_bytes=chunk_bytes,
         )
-        return await ingest.open()
+        return await writer.open()
 
     async def open_append(self, path: AnyPath, *, replication: int | None = None) -> StreamUpload:
         """As :meth:`open_write`, going on where the file ends now."""
-        return await self._ingest(path, replication, False).open_appending()
+        return await self.file_writer(path, replication=replication).open_appending()
 
     async def get(
         self,
@@ -378,12 +412,11 @@ class GridClient(Names, Supervision):
 
     async def open_read(self, path: AnyPath) -> Content:
         """The version that the file has now; it stays this version (R19)."""
-        content, _ = await open_content(self.context, findable(path))
-        return content
+        return await open_content(self.context, findable(path))
 
     async def read_bytes(self, path: AnyPath, offset: int = 0, length: int | None = None) -> bytes:
         """The bytes from `offset` on, up to `length` or to the end of the file."""
-        content, _ = await open_content(self.context, findable(path))
+        content = await open_content(self.context, findable(path))
         return await content.pread(offset, content.stat.size if length is None else length)
 
     async def copy(
@@ -455,17 +488,16 @@ class GridClient(Names, Supervision):
         )
         return await joint.join([one if isinstance(one, Stat) else normal(one) for one in sources])
 
-    def _ingest(
-        self,
-        path: AnyPath,
-        replication: int | None,
-        overwrite: bool,
-        **choices: Any,
-    ) -> Ingest:
-        return Ingest(
-            context=self.context,
-            path=normal(path),
-            replication=replication,
-            overwrite=overwrite,
-            **choices,
-        )
+    def file_writer(self, path: AnyPath, **options: Any) -> FileWriter:
+        """Return a writer for one file, with options that :meth:`put` does not offer.
+
+        :param options: the fields of :class:`~filegrid.client.FileWriter`.
+        """
+        return FileWriter(context=self.context, path=normal(path), **options)
+
+    def batch_writer(self, **options: Any) -> BatchWriter:
+        """Return a writer for many files, which reports each file as soon as it is stored.
+
+        :param options: the keyword arguments of :class:`~filegrid.client.BatchWriter`.
+        """
+        return BatchWriter(self, **options)

@@ -10,12 +10,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from filegrid.client.conditions import knows, version_wanted
-from filegrid.client.content import Content
+from filegrid.client.content import Content, look_up, open_content
 from filegrid.client.context import Context
-from filegrid.client.ingest import Ingest, look_up, open_content
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.stat import Stat
 from filegrid.client.upload import StreamUpload, Upload
+from filegrid.client.writer import FileWriter
 from filegrid.errors import InvalidRequest, IsAFolder
 from filegrid.levels import Level
 from filegrid.model import BLOCK_BYTES
@@ -86,7 +86,7 @@ class Joint:
         shared = [CopyFile.Source(path=one.path, if_version=one.version) for one in stats[:count]]
         if not rest:
             return await self._share(shared)
-        await self._ingest().refuse_early()
+        await self._writer().check_target()
         upload = Upload(
             self.context,
             opened,
@@ -115,7 +115,7 @@ class Joint:
     async def _look_at(self, path: str) -> Stat:
         stat = await look_up(self.context, path)
         if stat.kind == "link":
-            stat = (await open_content(self.context, path))[0].stat
+            stat = (await open_content(self.context, path)).stat
         if stat.is_folder:
             raise IsAFolder("this is a folder", path)
         return stat
@@ -137,8 +137,8 @@ class Joint:
             request.attributes.CopyFrom(self.attributes)
         return Stat.from_wire(await self.context.session.change(request, Node, session))
 
-    def _ingest(self) -> Ingest:
-        return Ingest(
+    def _writer(self) -> FileWriter:
+        return FileWriter(
             context=self.context,
             path=self.path,
             replication=self.replication,
@@ -148,7 +148,7 @@ class Joint:
         )
 
     async def _write(self, stats: Sequence[Stat]) -> Stat:
-        writer = await self._ingest().open()
+        writer = await self._writer().open()
         try:
             await self._pour(stats, writer)
             return await writer.publish()

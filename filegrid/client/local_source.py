@@ -12,12 +12,10 @@ from typing import BinaryIO, NamedTuple
 
 from filegrid.client.local import STREAM_BYTES, local_errors
 from filegrid.client.stat import NANOSECONDS
+from filegrid.client.write_policy import MAX_SMALL_FILE_BYTES
 from filegrid.errors import GridError, IsAFolder, SourceChanged
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Digest
-
-MAX_SMALL_BYTES = 256 * 1024
-"""A file up to this size is read at once; of larger ones a part at a time."""
 
 TICK_NS = 10_000_000
 """For which a file that is changed again may keep its time: Linux looks at the clock 100 times a
@@ -57,7 +55,7 @@ def open_source(path: Path, *, is_file: bool = False) -> Whole | LocalSource | B
         if not (stat.S_ISREG(mode) or is_file):
             return path.open("rb", buffering=0)
     source = LocalSource(path)
-    if source.size > MAX_SMALL_BYTES:
+    if source.size > MAX_SMALL_FILE_BYTES:
         return source
     if not source.size and source.is_longer():  # as in /proc: it does not say how long it is
         source.close()
@@ -98,7 +96,7 @@ def _read_still(path: Path) -> Whole | None:
         fd = _open_file(path)
         try:
             before = _look(fd)
-            if not stat.S_ISREG(before.st_mode) or not 0 < before.st_size <= MAX_SMALL_BYTES:
+            if not stat.S_ISREG(before.st_mode) or not 0 < before.st_size <= MAX_SMALL_FILE_BYTES:
                 return None
             data = os.read(fd, before.st_size + 1)
             info = os.fstat(fd)

@@ -7,9 +7,8 @@ from collections.abc import AsyncGenerator, AsyncIterator
 from twisted.internet.defer import Deferred
 
 from filegrid.client.conditions import version_wanted
-from filegrid.client.content import Content
+from filegrid.client.content import Content, look_up
 from filegrid.client.context import Context
-from filegrid.client.ingest import look_up
 from filegrid.client.paths import AnyPath, findable, normal, text_of
 from filegrid.client.stat import KeyPage, Stat, Trashed
 from filegrid.client.walk import Walk

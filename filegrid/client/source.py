@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from filegrid.client.batching import MAX_CHUNK_BYTES
 from filegrid.client.context import Context
 from filegrid.client.fetching import SmallRead
 from filegrid.client.ranges import MAX_BYTES, RangeRead
 from filegrid.client.replica import ReplicaRead
 from filegrid.client.short_circuit import ShortCircuitRead
+from filegrid.client.write_policy import MAX_BATCHED_CHUNK_BYTES
 from filegrid.errors import Busy, GridError, IntegrityError, NoSuchChunk, TicketRefused
 from filegrid.model import Chunk
 from filegrid.protocol.wire.head_pb2 import Replica
@@ -98,7 +98,7 @@ class Source:
 
     async def _open(self) -> _Read:
         context, replica, chunk = self._context, self._replica, self._chunk
-        if chunk.length <= MAX_CHUNK_BYTES:
+        if chunk.length <= MAX_BATCHED_CHUNK_BYTES:
             return SmallRead(context.fetches, replica, chunk, self._start, self._ticket)
         local_chunk = await context.short_circuit.borrow(replica, chunk, self._ticket)
         if local_chunk is not None:

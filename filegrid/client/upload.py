@@ -9,11 +9,12 @@ from filegrid.client.allocation import Allocator
 from filegrid.client.appending import Base
 from filegrid.client.chunk_writer import ChunkWriter
 from filegrid.client.context import Context
+from filegrid.client.inline import publish_inline
 from filegrid.client.opened_session import OpenedSession
 from filegrid.client.payload import Payload, SpooledPayload, flat, hash_payload
-from filegrid.client.short_files import publish_along
 from filegrid.client.stat import Stat
 from filegrid.client.window import Window
+from filegrid.client.write_policy import is_inline
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -86,7 +87,7 @@ class Upload:
         )
         if base:
             base.tell(origin)
-        self._alone: Payload | None = None  # all of a short file, while it may go with its name
+        self._inline: Payload | None = None  # the whole file, while it may still be sent inline
         self._moved = moved or (lambda _: None)
         self._writer = ChunkWriter(context, self.allocator, origin, self._moved)
 
@@ -111,8 +112,8 @@ class Upload:
             self._chunk_count = self._first_index + index + 1
         self._chunks.append(None)
         self.size += payload.length
-        if self._may_go_along(payload):
-            self._alone = payload
+        if self._is_inline(payload):
+            self._inline = payload
             return
         try:
             await self._window.add(self._store(index, payload, self._chunk_count))
@@ -120,14 +121,14 @@ class Upload:
             self.let_go(payload)
             raise
 
-    def _may_go_along(self, payload: Payload) -> bool:
+    def _is_inline(self, payload: Payload) -> bool:
         """Whether it is the whole file, and short enough to be published with it."""
         is_all = self._chunk_count == 1 and payload.length == self.size
         now = self._context.runtime.clock.seconds()
         return (
             is_all
             and payload.in_memory
-            and self._session.takes_inline(payload.length, now, self._path, self._replication)
+            and is_inline(self._session, now, self._path, payload.length, self._replication)
         )
 
     async def join(self) -> None:
@@ -135,9 +136,9 @@ class Upload:
 
         :raises GridError: why one could not be stored.
         """
-        alone, self._alone = self._alone, None
-        if alone is not None:
-            await self._window.add(self._store(0, alone, 1))
+        inline, self._inline = self._inline, None
+        if inline is not None:
+            await self._window.add(self._store(0, inline, 1))
         await self._window.join()
 
     async def settle(self) -> bool:
@@ -229,7 +230,7 @@ class Upload:
             request.attributes.md5 = md5
         if metadata:
             request.attributes.metadata.update(metadata)
-        if self._alone is not None and (stat := await self._publish_along(request, self._alone)):
+        if self._inline is not None and (stat := await self._publish_inline(request, self._inline)):
             return stat
         await self.join()
         stat, _ = await self._write(request, self.chunks[self._saved_chunks :])
@@ -255,16 +256,16 @@ class Upload:
         node = await self._context.session.change(request, values_pb2.Node, self._session)
         return Stat.from_wire(node), digests
 
-    async def _publish_along(self, request: values_pb2.Publish, payload: Payload) -> Stat | None:
+    async def _publish_inline(self, request: values_pb2.Publish, payload: Payload) -> Stat | None:
         """Publish a short file with its contents; None where the heads do not take them now."""
-        along = values_pb2.Publish()
-        along.CopyFrom(request)
-        along.continues = self._base is not None and self._base.takes_parts
+        inline = values_pb2.Publish()
+        inline.CopyFrom(request)
+        inline.continues = self._base is not None and self._base.takes_parts
         data = bytes(payload.read(0, payload.length))
-        node = await publish_along(self._context, self._session, along, data)
+        node = await publish_inline(self._context, self._session, inline, data)
         if node is None:
             return None
-        self._alone = None
+        self._inline = None
         payload.release()
         self._moved(payload.length)
         self._session.end_upload(self.content_id)
@@ -272,8 +273,8 @@ class Upload:
 
     async def abort(self) -> None:
         """Give it up; what was stored is collected once the heads have heard of it (R14)."""
-        if self._alone is not None:
-            self._alone.release()
+        if self._inline is not None:
+            self._inline.release()
         await self._window.cancel()
         self._context.session.give_up(self._session, self.content_id)
 

@@ -7,9 +7,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from twisted.internet.defer import DeferredLock
 
 from filegrid.client.conditions import knows
-from filegrid.client.content import Content
+from filegrid.client.content import Content, look_up, open_content
 from filegrid.client.context import Context
-from filegrid.client.ingest import look_up, open_content
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.client.watch import Change
 from filegrid.errors import AlreadyExists, NoSpace, NoSuchPath, OutcomeUnknown, VersionConflict
@@ -291,10 +290,10 @@ class OpenFile:
         conflict = VersionConflict("another client created it while it was open here", self.path)
         if draft.size:
             raise conflict
-        content, takes_parts = await open_content(self._access, self.path)
+        content = await open_content(self._access, self.path)
         if content.stat.kind != "file":
             raise conflict
-        self._content, self._takes_parts = content, takes_parts
+        self._content, self._takes_parts = content, content.takes_parts
         self.changed_by.clear()
         self._said = Attributes()
         await self._drop()

@@ -7,11 +7,12 @@ import os
 from collections.abc import Callable
 from functools import partial
 
+from filegrid.client.content import open_content
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import Ingest, open_content
 from filegrid.client.paths import findable
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.client.watch import Change
+from filegrid.client.writer import FileWriter
 from filegrid.errors import (
     AlreadyExists,
     FolderNotEmpty,
@@ -112,7 +113,7 @@ class Tree:
         file = self._files.get(place)
         if file is None:
             try:
-                content, takes_parts = await open_content(self._client.access, place)
+                content = await open_content(self._client.access, place)
             except NoSuchPath:
                 self._known.drop(place)  # the kernel looks the name up again
                 raise
@@ -123,7 +124,7 @@ class Tree:
                 self._ahead,
                 self._noted,
                 self.room,
-                takes_parts=takes_parts,
+                takes_parts=content.takes_parts,
             )
             file = self._files.setdefault(place, opened)  # unless somebody else was quicker
         file.users += 1
@@ -214,7 +215,7 @@ class Tree:
     async def make_link(self, path: str, target: str) -> None:
         place = self._place(path)
         await self._leaving.settled(place)
-        link = Ingest(
+        link = FileWriter(
             context=self._client.access,
             path=place,
             replication=None,
@@ -414,7 +415,7 @@ class Tree:
         """Somebody has changed what an open file was, perhaps: look what has its path now."""
         place, old = file.path, file.stat
         try:
-            content = (await open_content(self._client.access, place))[0]
+            content = await open_content(self._client.access, place)
         except (NoSuchPath, NotAFolder, IsAFolder):
             content = None
         if file.path != place or file.is_changed or file.stat.content_id != old.content_id:

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from filegrid.client.content import open_content
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import open_content
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSpace, OutcomeUnknown, Unavailable
 from filegrid.mount.ahead import Ahead
@@ -35,7 +35,7 @@ async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence
 
     :param choose: told what the file holds.
     """
-    content, takes_parts = await open_content(client.access, path)
+    content = await open_content(client.access, path)
     file = OpenFile(
         path,
         content,
@@ -43,7 +43,7 @@ async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence
         Ahead(),
         lambda *_: None,
         partial(look, client, "/"),
-        takes_parts=takes_parts,
+        takes_parts=content.takes_parts,
     )
     try:
         for offset, data in choose(await file.read(0, content.stat.size)):

@@ -6,10 +6,10 @@ from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.client.batch_writer import REQUESTS_IN_FLIGHT
 from filegrid.client.bundles import MAX_CHANGE_BYTES, MAX_CHANGES, MAX_TOGETHER
 from filegrid.client.session import Session
-from filegrid.client.short_files import MAX_BYTES
-from filegrid.client.sync.sending import REQUESTS_IN_FLIGHT
+from filegrid.client.write_policy import MAX_INLINE_REQUEST_BYTES
 from filegrid.errors import (
     AlreadyExists,
     Busy,
@@ -216,7 +216,7 @@ class Together(SynchronousTestCase):
         self.head.script["change_many"] = self.head._change_many
         self.head.script["publish"] = self.publish
         opened = self.successResultOf(Deferred.fromCoroutine(self.session.opened()))
-        data = bytes(MAX_BYTES // 16)
+        data = bytes(MAX_INLINE_REQUEST_BYTES // 16)
         requests = [values_pb2.Publish(path=f"/{number}", data=data) for number in range(16)]
         made = [
             Deferred.fromCoroutine(self.session.change_together(requests, Node, opened))

@@ -14,13 +14,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.client import local_source
 from filegrid.client.local_source import (
-    MAX_SMALL_BYTES,
     LocalSource,
     Whole,
     open_source,
     read_small,
 )
 from filegrid.client.local_target import Like, LocalTarget, SmallFile, open_target, write_small
+from filegrid.client.write_policy import MAX_SMALL_FILE_BYTES
 from filegrid.errors import (
     AlreadyExists,
     IsAFolder,
@@ -122,7 +122,7 @@ class LocalSourceTests(FolderCase):
         small = open_source(self.file)
         assert isinstance(small, Whole)
         self.assertEqual((small.data, small.info.st_ino), (b"small", self.file.stat().st_ino))
-        self.file.write_bytes(bytes(MAX_SMALL_BYTES + 1))
+        self.file.write_bytes(bytes(MAX_SMALL_FILE_BYTES + 1))
         large = open_source(self.file)
         assert isinstance(large, LocalSource)
         large.close()

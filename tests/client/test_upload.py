@@ -8,8 +8,7 @@ from ctypes import c_int
 from pathlib import Path
 
 from filegrid.client import upload
-from filegrid.client.ingest import LARGE_BYTES
-from filegrid.client.local_source import MAX_SMALL_BYTES
+from filegrid.client.write_policy import MAX_SMALL_FILE_BYTES, MAX_UNCHECKED_BYTES
 from filegrid.errors import (
     AlreadyExists,
     DiskFailed,
@@ -55,7 +54,7 @@ class Sources(GridCase):
 
     def test_cancelled_early(self) -> None:
         """A local file that is opened when nobody waits for it any more is closed again."""
-        local = self.local(content(2 * MAX_SMALL_BYTES))
+        local = self.local(content(2 * MAX_SMALL_FILE_BYTES))
         putting = self.begin(self.client.put(local, "/f"))
         putting.cancel()
         self.failureResultOf(putting)
@@ -102,7 +101,7 @@ class Refusals(GridCase):
         """What would be refused at the end is refused before a large file's bytes are sent."""
         self.put("/f", b"old")
         self.run_(self.client.mkdir("/d"))
-        large = bytes(LARGE_BYTES + 1)
+        large = bytes(MAX_UNCHECKED_BYTES + 1)
         for path, overwrite, error in (
             ("/f", False, AlreadyExists),
             ("/d", True, IsAFolder),
@@ -160,3 +159,36 @@ class Manifests(GridCase):
         good = {machine.name for machine in self.grid.chunk_servers[3:]}
         for index in range(3):
             self.assertEqual(set(self.holders("/f", index)), good)
+
+
+class PutMany(GridCase):
+    def test_routes_and_errors(self):
+        """Inline, batched and pipelined files are stored, and each error stays with its file."""
+        self.grid.advance(1)  # until the heads agree that they support attributes
+        self.put("/taken", b"old")
+        local = Path(self.mktemp())
+        local.write_bytes(content(2 * MAX_SMALL_FILE_BYTES))
+        local.chmod(0o640)
+        files = [
+            (b"inline", "/inline"),
+            (b"new", "/taken"),
+            (content(40_000), "/batched"),
+            (f"{local}.missing", "/missing"),
+            (local, "/pipelined"),
+            (b"", "/empty"),
+        ]
+        inline, taken, batched, missing, pipelined, empty = self.run_(self.client.put_many(files))
+        self.assertEqual((type(taken), type(missing)), (AlreadyExists, NoSuchPath))
+        self.assertEqual((pipelined.mode, empty.size), (0o640, 0))
+        self.assertEqual(
+            [self.read(path) for path in (inline.path, "/taken", batched.path, pipelined.path)],
+            [b"inline", b"old", content(40_000), local.read_bytes()],
+        )
+
+    def test_bad_arguments(self):
+        """A repeated path or an impossible replication is rejected before anything is written."""
+        with self.assertRaises(InvalidRequest):
+            self.run_(self.client.put_many([(b"1", "/f"), (b"2", "/f")], overwrite=True))
+        with self.assertRaises(InvalidRequest):
+            self.run_(self.client.put_many([(b"1", "/f")], replication=0))
+        self.assertEqual(self.run_(self.client.list_page("/")), ([], None))

@@ -12,7 +12,7 @@ from fsspec import get_filesystem_class
 from twisted.trial.unittest import SynchronousTestCase
 from upath.registry import get_upath_class
 
-from filegrid.client.ingest import Ingest
+from filegrid.client.writer import FileWriter
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder, Unavailable
 from filegrid.fsspec import filesystem
 from filegrid.fsspec.path import GridPath
@@ -128,7 +128,7 @@ class Names(FileSystemCase):
         """Links count as what they lead to; one that leads nowhere is there all the same."""
         for path, target in (("/a/link", b"f"), ("/a/lost", b"no")):
             attributes = Attributes(link=target)
-            ingest = Ingest(
+            ingest = FileWriter(
                 context=self.client.context,
                 path=path,
                 replication=None,

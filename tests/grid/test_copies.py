@@ -6,10 +6,10 @@ import io
 from collections.abc import Sequence
 
 from filegrid.client.conditions import knows
-from filegrid.client.ingest import Ingest
 from filegrid.client.joint import Joint
 from filegrid.client.stat import Stat
 from filegrid.client.upload import StreamUpload
+from filegrid.client.writer import FileWriter
 from filegrid.errors import (
     AlreadyExists,
     InvalidRequest,
@@ -171,7 +171,7 @@ class Joined(CopyCase):
     def test_known_already(self) -> None:
         """What a listing has is taken as well; where it is a link, the file that it leads to."""
         self.put("/f", b"1")
-        link = Ingest(
+        link = FileWriter(
             context=self.client.access,
             path="/link",
             replication=None,

@@ -17,7 +17,7 @@ from twisted.python.filepath import FilePath
 
 from filegrid.client import naming
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import Ingest
+from filegrid.client.writer import FileWriter
 from filegrid.errors import Busy, GridError, NoSuchPath
 from filegrid.gateway import service
 from filegrid.gateway.callers import PROOF_SECONDS
@@ -184,7 +184,7 @@ class Changes(FilesCase):
         """Conditions on a symbolic link are about what one reads there; it is the link that is
         replaced."""
         self.put("/file", b"1")
-        ingest = Ingest(
+        ingest = FileWriter(
             context=self.client.access,
             path="/link",
             replication=None,

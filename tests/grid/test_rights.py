@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import Ingest
 from filegrid.client.tree import Report, upload_folder
+from filegrid.client.writer import FileWriter
 from filegrid.errors import ContentCollected, GridError, InvalidRequest, NotPermitted
 from filegrid.head import rights
 from filegrid.head.service import Head
@@ -153,7 +153,7 @@ class Reading(RightsCase):
         self.assertEqual(self.run_(self.ann.read_bytes("/home/ann/out-and-back")), content(CHUNK))
 
     def link(self, path: str, target: str) -> None:
-        ingest = Ingest(
+        ingest = FileWriter(
             context=self.ann.access,
             path=path,
             replication=None,

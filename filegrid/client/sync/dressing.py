@@ -8,11 +8,11 @@ from contextlib import suppress
 
 from filegrid.client.attributes import of_local
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import NOT_KEPT
 from filegrid.client.stat import Stat
 from filegrid.client.sync.hard_links import with_mark
 from filegrid.client.sync.local_folder import Entry
 from filegrid.client.walking import Report
+from filegrid.client.writer import NOT_KEPT
 from filegrid.errors import NotPermitted
 from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import MakeFolder, Node, SetAttributes

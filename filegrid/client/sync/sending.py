@@ -8,38 +8,26 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from twisted.internet.defer import DeferredSemaphore
-
 from filegrid.client.attributes import of_local
+from filegrid.client.batch_writer import NewFile
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import NOT_KEPT, Ingest
-from filegrid.client.local_source import MAX_SMALL_BYTES, Whole, read_small
 from filegrid.client.partial import is_partial
-from filegrid.client.short_files import Short, publish_short, together
 from filegrid.client.stat import Stat
 from filegrid.client.sync.decision import Rules
 from filegrid.client.sync.dressing import Dressing, leads_out
 from filegrid.client.sync.hard_links import KEY, mark
-from filegrid.client.sync.large import send_large
 from filegrid.client.sync.local_folder import Entry, Found, look, scan
 from filegrid.client.sync.pairing import Folder, Pair, is_hidden, joined, pair_of
-from filegrid.client.sync.transfer import Synced, Transfer, batches
+from filegrid.client.sync.transfer import Synced, Transfer
 from filegrid.client.walking import Report, Usage, differs, one_file
-from filegrid.client.window import Window
 from filegrid.errors import (
     AlreadyExists,
     GridError,
     NoSuchPath,
     NotAFolder,
-    SourceChanged,
-    Unavailable,
     VersionConflict,
 )
-from filegrid.protocol.wire.values_pb2 import Attributes, Node
-
-REQUESTS_IN_FLIGHT = 2
-"""Each with many short files: while the heads have one, the next is read and packed. With more a
-slow head would take too long to answer the last one."""
+from filegrid.protocol.wire.values_pb2 import Attributes
 
 LEFT_SECONDS = 86400.0
 """Of a large file that nobody has added to for so long, no upload is going on."""
@@ -60,8 +48,13 @@ class Sending(Transfer):
         self._top = Folder("/", Path(), "", is_new=False)
         self._leading_out = 0
         self._left: list[Stat] = []
-        self._chunk_bytes = 0
-        self._requests = DeferredSemaphore(REQUESTS_IN_FLIGHT)
+        self._writer = client.batch_writer(
+            replication=rules.replication,
+            overwrite=rules.overwrite,
+            moved=self._report.moved,
+            noted=self._report.noted,
+            resumed=self._report.kept,
+        )
         self._marks: dict[str, str] = {}
         self._stored: dict[str, Stat] = {}  # of files with several names, the first of them
 
@@ -70,9 +63,7 @@ class Sending(Transfer):
         dressing = await Dressing.begin(client, report)
         if not dressing.keeps:  # heads that do not know links
             rules = replace(rules, follow=True, dresses=False)
-        sending = cls(client, rules, report, dressing)
-        sending._chunk_bytes = (await client.context.session.opened()).chunk_bytes
-        return sending
+        return cls(client, rules, report, dressing)
 
     async def make_top(self, source: Path, path: str) -> bool:
         """Make the folder `path`; whether it is a new one."""
@@ -164,116 +155,46 @@ class Sending(Transfer):
         return pair.as_folder(is_new=is_new)
 
     async def _send(self, pairs: Sequence[Pair]) -> None:
-        files = []
+        files: dict[str, Pair] = {}
         for pair in pairs:
             assert pair.entry is not None
             if pair.entry.link:
                 await self._files.add(one_file(partial(self._send_link, pair), self._report))
             else:
-                files.append(pair)
-        async with Window(REQUESTS_IN_FLIGHT) as window:
-            for batch in batches(files):
-                contents: Sequence[Whole | GridError | None] = [None]
-                if len(batch) > 1 or batch[0].size <= MAX_SMALL_BYTES:
-                    contents = await self._run(read_small, [pair.local for pair in batch])
-                short = []
-                for pair, content in zip(batch, contents, strict=True):
-                    if isinstance(content, Whole) and await self._goes_along(pair, content):
-                        short.append((pair, content))
-                    else:
-                        await self._begin_file(pair, content)
-                for some in together([len(content.data) for _, content in short]):
-                    await window.add(self._send_short(short[some]))
-
-    async def _goes_along(self, pair: Pair, content: Whole) -> bool:
-        """Whether a file may go with its name, as far as is known."""
-        session = await self._client.context.session.opened()
-        now = self._client.context.runtime.clock.seconds()
-        return self._dressing.keeps and session.takes_inline(
-            len(content.data), now, pair.path, self._rules.replication
+                files[pair.path] = pair
+        new = [NewFile(one.local, path, one.size, self._mark(path)) for path, one in files.items()]
+        await self._writer.write(
+            new, self._files, lambda file, outcome: self._written(files[file.path], outcome)
         )
 
-    async def _send_short(self, files: Sequence[tuple[Pair, Whole]]) -> None:
-        """Files that go with their names, all in one request."""
-        wanted = [Short(pair.path, content.data, of_local(content.info)) for pair, content in files]
-        for one in wanted:
-            if mark := self._marks.get(one.path):
-                one.attributes.metadata[KEY] = mark
-        rules = self._rules
-        async with self._requests:
-            outcomes = await publish_short(
-                self._client.context, wanted, replication=rules.replication, replace=rules.overwrite
-            )
-        unavailable: Unavailable | None = None
-        for (pair, content), outcome in zip(files, outcomes, strict=True):
-            if outcome is None:
-                await self._begin_file(pair, content)
-                continue
-            if isinstance(outcome, Unavailable):
-                unavailable = outcome
-                continue
-            if isinstance(outcome, GridError):
-                self._report.failed(outcome)
-            else:
-                self._report.moved(len(content.data))
-                self._is_sent(pair, outcome)
-            self._report.ended()
-        if unavailable is not None:  # it ends the run, once those beside it are counted
-            raise unavailable
+    def _mark(self, path: str) -> Attributes | None:
+        mark = self._marks.get(path)
+        return Attributes(metadata={KEY: mark}) if mark else None
 
-    async def _begin_file(self, pair: Pair, content: Whole | GridError | None) -> None:
-        await self._files.add(one_file(partial(self._send_file, pair, content), self._report))
-
-    async def _send_file(self, pair: Pair, content: Whole | GridError | None) -> None:
-        """:param content: of a small file, or why it cannot be read."""
-        ingest = self._ingest(pair.path)
-        try:
-            if isinstance(content, GridError):
-                raise content
-            if content is None and pair.size > self._chunk_bytes:
-                stat = await send_large(self._client, ingest, pair.local, self._report.kept)
-            elif content is None:
-                stat = await ingest.from_path(pair.local, is_file=True)
-            else:
-                stat = await ingest.from_whole(content)
-        except SourceChanged:  # as it is now, if it stays so for long enough
-            stat = await ingest.from_path(pair.local, is_file=True)
-        except NoSuchPath as error:
-            if error.subject != str(pair.local):
-                raise
+    def _written(self, pair: Pair, outcome: Stat | GridError) -> None:
+        if isinstance(outcome, Stat):
+            self._sent(pair)
+            if pair.path in self._marks:
+                self._stored[pair.path] = outcome
+        elif isinstance(outcome, NoSuchPath) and outcome.subject == str(pair.local):
             self._report.noted(f"{pair.local}: it was removed meanwhile")
-            return
-        self._is_sent(pair, stat)
-
-    def _is_sent(self, pair: Pair, stored: Stat | Node) -> None:
-        self._sent(pair)
-        if pair.path in self._marks:
-            stat = stored if isinstance(stored, Stat) else Stat.from_wire(stored)
-            self._stored[pair.path] = stat
+        else:
+            self._report.failed(outcome)
+        self._report.ended()
 
     async def _send_link(self, pair: Pair) -> None:
         assert pair.entry is not None
         if leads_out(pair.path, pair.entry.link, self._top.path):
             self._leading_out += 1
         attributes = of_local(pair.entry.info, pair.entry.link)
-        await replace(self._ingest(pair.path), attributes=attributes).from_bytes(b"")
-        self._sent(pair)
-
-    def _ingest(self, path: str) -> Ingest:
-        mark = self._marks.get(path)
-        return Ingest(
-            context=self._client.context,
-            path=path,
+        writer = self._client.file_writer(
+            pair.path,
             replication=self._rules.replication,
             overwrite=self._rules.overwrite,
-            moved=self._report.moved,
-            noted=self._noted,
-            attributes=Attributes(metadata={KEY: mark}) if mark else None,
+            attributes=attributes,
         )
-
-    def _noted(self, text: str) -> None:
-        if text != NOT_KEPT:  # the dressing has said it of all of them
-            self._report.noted(text)
+        await writer.from_bytes(b"")
+        self._sent(pair)
 
     async def _dress(self, pair: Pair) -> None:
         assert pair.entry is not None and pair.stat is not None

@@ -8,13 +8,14 @@ could not be read looks as if it were empty.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from filegrid.client.batch_writer import read_groups
 from filegrid.client.comparing import is_same
 from filegrid.client.grid import GridClient
 from filegrid.client.local_source import read_small
@@ -32,10 +33,6 @@ from filegrid.client.walking import (
 )
 from filegrid.client.window import Window
 from filegrid.errors import GridError, IsAFolder, Unavailable
-
-FILES_AT_ONCE = 64
-BYTES_AT_ONCE = 1024 * 1024
-"""Of small files, read by one call of a thread."""
 
 IS_MOUNTED = "is its disk mounted? To empty the target, remove what is in it"
 
@@ -249,7 +246,7 @@ class Transfer(ABC):
             else:
                 self._refuse(differs(self._place(pair)))
         await self._bring(send)
-        for batch in batches(compare):
+        for batch in read_groups(compare, lambda pair: pair.size):
             await self._bring(await self._others(batch))
 
     async def _others(self, pairs: Sequence[Pair]) -> list[Pair]:
@@ -452,17 +449,3 @@ class Transfer(ABC):
     def _leave_out(self, error: GridError) -> None:
         self.done.left_out += 1
         self._told.leave_out(error)
-
-
-def batches(pairs: Sequence[Pair]) -> Iterator[list[Pair]]:
-    """Small files are read some at a time: each call of a thread costs as much as reading one."""
-    batch: list[Pair] = []
-    batch_bytes = 0
-    for pair in pairs:
-        if batch and (len(batch) == FILES_AT_ONCE or batch_bytes + pair.size > BYTES_AT_ONCE):
-            yield batch
-            batch, batch_bytes = [], 0
-        batch.append(pair)
-        batch_bytes += pair.size
-    if batch:
-        yield batch

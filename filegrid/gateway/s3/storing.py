@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import TypeVar
 
 from filegrid.client.grid import GridClient
-from filegrid.client.ingest import Ingest
 from filegrid.client.stat import Stat
+from filegrid.client.writer import FileWriter
 from filegrid.errors import (
     AlreadyExists,
     FolderNotEmpty,
@@ -54,8 +54,8 @@ async def store(
     :param makes_folders: whether those above it are made where they are not there.
     """
 
-    def ingest(attributes: Attributes) -> Ingest:
-        return Ingest(
+    def ingest(attributes: Attributes) -> FileWriter:
+        return FileWriter(
             context=client.access,
             path=path,
             replication=None,

@@ -9,9 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from filegrid.client import resumable
 from filegrid.client.local_target import LocalTarget
 from filegrid.client.partial import partial_name
-from filegrid.client.sync import large, receiving, sending
+from filegrid.client.sync import receiving, sending
 from filegrid.client.sync.file_system import FileSystem
 from filegrid.client.sync.run import sync
 from filegrid.client.sync.transfer import Synced
@@ -229,7 +230,7 @@ class Syncs(SyncCase):
 
     def test_interrupted(self) -> None:
         """A large file goes on where it was, either way, and leaves nothing but itself."""
-        self.patch(large, "MOST_SECONDS", 0)
+        self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         size = 12 * CHUNK + 100
         self.write({"d/large": content(size)})
         for source, target in ((self.local, "grid:/copy"), ("grid:/copy", self.back)):
@@ -244,7 +245,7 @@ class Syncs(SyncCase):
 
     def test_two_at_once(self) -> None:
         """Two of the same do not hinder each other, whatever the one or the other brings."""
-        self.patch(large, "MOST_SECONDS", 0)
+        self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         self.write({f"d/{number}": b"%d" % number for number in range(30)})
         self.write({"large": content(9 * CHUNK)})
         other = self.new_client("client-2")
@@ -264,7 +265,7 @@ class Syncs(SyncCase):
 
     def test_interrupted_and_changed(self) -> None:
         """What was left of another state of a file is of no use, and removed."""
-        self.patch(large, "MOST_SECONDS", 0)
+        self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         half = 6 * CHUNK
         self.write({"large": content(2 * half, 1)})
         self.interrupted(self.local, "grid:/copy", half)
@@ -279,7 +280,7 @@ class Syncs(SyncCase):
 
     def test_quota(self) -> None:
         """A quota with room for one version of a large file takes the next one as well."""
-        self.patch(large, "MOST_SECONDS", 0)
+        self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         operator = self.new_client("operator-1", role=Role.OPERATOR)
         self.run_(self.client.mkdir("/copy"))
         self.run_(operator.set_policy("/copy", quota_bytes=9 * CHUNK))

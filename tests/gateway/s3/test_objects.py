@@ -10,7 +10,7 @@ from hashlib import md5
 from botocore.httpchecksum import AwsChunkedWrapper, Crc32Checksum
 from twisted.internet.defer import CancelledError, Deferred
 
-from filegrid.client.ingest import Ingest
+from filegrid.client.writer import FileWriter
 from filegrid.errors import NoSuchPath
 from filegrid.head.state import keys as keys_of_heads
 from filegrid.http.messages import BytesBody, Request
@@ -239,7 +239,7 @@ class Objects(S3Case):
     def test_link(self) -> None:
         """A symbolic link that was stored in another way is read and copied as what it leads to."""
         self.store("file", b"text")
-        link = Ingest(
+        link = FileWriter(
             context=self.client.access,
             path="/photos/link",
             replication=None,

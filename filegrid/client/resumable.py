@@ -1,4 +1,4 @@
-"""Large files into the grid: where an upload was interrupted, the next one goes on.
+"""Resumable uploads of large files: the next upload continues where an interrupted one stopped.
 
 The chunks that are there get a hidden name beside the file that they are to be, again and again
 while others are on their way; at the end it is renamed. A file that is sent within a second never
@@ -15,14 +15,15 @@ from pathlib import Path
 from filegrid.client.appending import Base, look_at_base
 from filegrid.client.comparing import is_same, local_digests
 from filegrid.client.conditions import knows
-from filegrid.client.content import Content
-from filegrid.client.grid import GridClient
-from filegrid.client.ingest import Ingest
+from filegrid.client.content import Content, open_content
 from filegrid.client.local_source import LocalSource
+from filegrid.client.naming import Names
 from filegrid.client.partial import TOKEN_LETTERS, is_partial, partial_name
+from filegrid.client.paths import findable
 from filegrid.client.payload import FilePayload
 from filegrid.client.stat import Stat
 from filegrid.client.upload import Upload
+from filegrid.client.writer import FileWriter
 from filegrid.errors import (
     AlreadyExists,
     InvalidPath,
@@ -34,59 +35,59 @@ from filegrid.errors import (
 from filegrid.levels import Level
 from filegrid.net.tasks import claimed
 
-LEAST_SECONDS = 1.0
-MOST_SECONDS = 10.0
+MIN_CHECKPOINT_SECONDS = 1.0
+MAX_CHECKPOINT_SECONDS = 10.0
 """Between two times that it is saved what there is: a tenth of what it took so far, as the heads
 have the more to do the longer it is. What came after the last time may have to be sent again."""
 
 
-async def send_large(
-    client: GridClient, ingest: Ingest, path: Path, kept: Callable[[int], None]
+async def upload_resumably(
+    client: Names, writer: FileWriter, path: Path, kept: Callable[[int], None]
 ) -> Stat:
-    """Upload a file as :meth:`Ingest.from_path` does.
+    """Upload a file as :meth:`FileWriter.from_path` does.
 
     :param kept: told how many bytes were there already.
     :raises SourceChanged: where it changes meanwhile.
     """
     run = client.context.runtime.threads.run
     source = await claimed(run(LocalSource, path), LocalSource.close)
-    large = _Large(client, ingest.like(source.info), source)
+    upload = _ResumableUpload(client, writer.with_local_attributes(source.info), source)
     try:
-        return await large.run(kept)
+        return await upload.run(kept)
     except (AlreadyExists, NoSuchPath, VersionConflict):  # somebody else sends it, too
-        return await ingest.from_path(path, is_file=True)
+        return await writer.from_path(path, is_file=True)
     except NoSpace:  # a quota may have room for the new version, but not beside the old one
-        if not await large.give_up():
+        if not await upload.give_up():
             raise
-        return await ingest.from_path(path, is_file=True)
+        return await writer.from_path(path, is_file=True)
     finally:
         source.close()
 
 
-class _Large:
+class _ResumableUpload:
     """One file.
 
-    :param ingest: says what is to be made of it.
+    :param writer: says what is to be made of it.
     """
 
-    def __init__(self, client: GridClient, ingest: Ingest, source: LocalSource) -> None:
+    def __init__(self, client: Names, writer: FileWriter, source: LocalSource) -> None:
         self._client = client
         self._context = client.context
-        self._ingest = ingest
+        self._writer = writer
         self._source = source
         self._base: Base | None = None
         self._version = 0  # of what is saved so far
         self._may_save = True
-        self._folder, _, name = ingest.path.rpartition("/")
+        self._folder, _, name = writer.path.rpartition("/")
         state = f"{source.size} {source.info.st_mtime_ns}"  # what is left of another is of no use
         self._name = partial_name(name, sha256(state.encode()).hexdigest()[:TOKEN_LETTERS])
         self._part = f"{self._folder}/{self._name}"
 
     async def run(self, kept: Callable[[int], None]) -> Stat:
         try:
-            content = await self._client.open_read(self._part)
+            content = await open_content(self._context, findable(self._part))
         except NoSuchPath:
-            await self._ingest.refuse_early()
+            await self._writer.check_target()
         else:
             if await self._goes_on(content):
                 kept(content.stat.size)
@@ -97,7 +98,7 @@ class _Large:
             if not self._version:
                 return stat
         return await self._client.rename(
-            self._part, self._ingest.path, overwrite=self._ingest.overwrite
+            self._part, self._writer.path, overwrite=self._writer.overwrite
         )
 
     async def give_up(self) -> bool:
@@ -122,15 +123,15 @@ class _Large:
 
     async def _send(self) -> Stat:
         """Send what is not there yet. The file has its name then, unless some of it was saved."""
-        ingest, source = self._ingest, self._source
+        writer, source = self._writer, self._source
         upload = Upload(
             self._context,
             await self._context.session.opened(),
-            ingest.path,
-            replication=ingest.replication,
+            writer.path,
+            replication=writer.replication,
             base=self._base,
-            moved=ingest.moved,
-            attributes=ingest.attributes,
+            moved=writer.moved,
+            attributes=writer.attributes,
         )
         chunk_bytes, clock = upload.chunk_bytes, self._context.runtime.clock
         upload.expect(-(-(source.size - upload.size) // chunk_bytes))
@@ -144,14 +145,16 @@ class _Large:
                 else:
                     is_more = await upload.settle()
                 now = clock.seconds()
-                pause_seconds = min(MOST_SECONDS, max(LEAST_SECONDS, (now - begun) / 10))
+                pause_seconds = min(
+                    MAX_CHECKPOINT_SECONDS, max(MIN_CHECKPOINT_SECONDS, (now - begun) / 10)
+                )
                 if is_more and now - saved_at >= pause_seconds and await self._save(upload):
                     saved_at = now
             digests = [*(self._base.digests if self._base else ())]
             digests += [chunk.digest for chunk in upload.chunks]
-            await ingest.check_source(source, digests, chunk_bytes)
+            await writer.check_source(source, digests, chunk_bytes)
             if not self._version:
-                return await upload.publish(replace=ingest.overwrite)
+                return await upload.publish(replace=writer.overwrite)
             return await upload.publish(path=self._part, replace=True, base_version=self._version)
         except Exception:
             await upload.abort()

@@ -1,4 +1,7 @@
-"""From this machine into the grid: what kind of upload each kind of source needs."""
+"""The file writer: upload a local file, bytes or a stream as one new version of a file.
+
+Every upload of a whole file starts here. :mod:`filegrid.client.write_policy` holds the size limits.
+"""
 
 from __future__ import annotations
 
@@ -10,17 +13,18 @@ from pathlib import Path
 from typing import BinaryIO
 
 from filegrid.client.appending import look_at_base
-from filegrid.client.attributes import of_local
+from filegrid.client.attributes import merged_with_local
 from filegrid.client.comparing import local_digests
 from filegrid.client.conditions import gone_on, version_wanted
-from filegrid.client.content import Content
+from filegrid.client.content import look_up, open_content
 from filegrid.client.context import Context
+from filegrid.client.inline import publish_inline
 from filegrid.client.local import local_errors, read_piece
 from filegrid.client.local_source import LocalSource, Whole, open_source
 from filegrid.client.payload import BytesPayload, FilePayload, flat
-from filegrid.client.short_files import publish_along
 from filegrid.client.stat import Stat
 from filegrid.client.upload import StreamUpload, Upload
+from filegrid.client.write_policy import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.errors import (
     TO_REPLACE,
     AlreadyExists,
@@ -43,27 +47,24 @@ from filegrid.runtime import Bytes
 
 NOT_KEPT = "permissions and times are not kept before all heads run a release that knows them"
 
-LARGE_BYTES = 8 * 1024 * 1024
-"""Above this, what would be refused at the end is better refused before the bytes are sent."""
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Ingest:
-    """One file to be made.
+class FileWriter:
+    """Writes one file, from whichever source the caller has.
 
-    :ivar replication: replicas of each chunk; None for what the folder's policy says.
-    :ivar overwrite: whether a file that has the path may be replaced.
-    :ivar moved: told how many more bytes have gone out.
-    :ivar noted: told what whoever stores the file may want to know.
-    :ivar attributes: what its owner says of it; of a file of this machine also its mode and time.
+    :ivar replication: replicas of each chunk; None follows the folder's policy.
+    :ivar overwrite: whether an existing file may be replaced.
+    :ivar moved: called with each further number of bytes sent.
+    :ivar noted: called with warnings for the user.
+    :ivar attributes: stored with the file, in addition to the mode and time of a local source.
     :ivar if_version: the only version that may be replaced; None for any.
-    :ivar chunk_bytes: length of its chunks, a multiple of 64 KiB; None for the grid's usual one.
+    :ivar chunk_bytes: the chunk size, a multiple of 64 KiB; None for the grid's default.
     """
 
     context: Context
     path: str
-    replication: int | None
-    overwrite: bool
+    replication: int | None = None
+    overwrite: bool = False
     moved: Callable[[int], None] | None = None
     noted: Callable[[str], None] | None = None
     attributes: Attributes | None = None
@@ -74,8 +75,7 @@ class Ingest:
         chunk_bytes = BLOCK_BYTES if self.chunk_bytes is None else self.chunk_bytes
         if not 0 < chunk_bytes <= MAX_CHUNK_BYTES or chunk_bytes % BLOCK_BYTES:
             raise InvalidRequest(f"chunk_bytes is a multiple of {BLOCK_BYTES}", self.path)
-        if self.replication is not None and not 1 <= self.replication <= MAX_REPLICATION:
-            raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", self.path)
+        check_replication(self.replication, self.path)
 
     async def from_path(self, source: Path, *, is_file: bool = False) -> Stat:
         """Upload a file of this machine. One that grows meanwhile, as logs do, is stored as long as
@@ -87,32 +87,25 @@ class Ingest:
         opening = self.context.runtime.threads.run(partial(open_source, source, is_file=is_file))
         opened = await claimed(opening, _let_go)
         if isinstance(opened, Whole):
-            return await self.from_whole(opened)
+            return await self.with_local_attributes(opened.info).from_bytes(opened.data)
         try:
             if isinstance(opened, LocalSource):
-                return await self.like(opened.info)._from_source(opened)
+                return await self.with_local_attributes(opened.info)._from_source(opened)
             return await self.from_stream(opened)
         finally:
             opened.close()
 
-    async def from_whole(self, source: Whole) -> Stat:
-        """As :meth:`from_path`, of a small file that was read already."""
-        return await self.like(source.info).from_bytes(source.data)
-
-    def like(self, info: os.stat_result) -> Ingest:
-        """The same for a file of this machine, with its mode and time."""
-        attributes = of_local(info)
-        if self.attributes is not None:
-            attributes.MergeFrom(self.attributes)
-        return replace(self, attributes=attributes)
+    def with_local_attributes(self, info: os.stat_result) -> FileWriter:
+        """Return a copy of this writer that also stores a local file's mode and time."""
+        return replace(self, attributes=merged_with_local(info, self.attributes))
 
     async def from_bytes(self, data: Bytes) -> Stat:
         """Upload what is in memory; it must not change before this returns."""
         view = flat(data)
-        if stat := await self._short(view):
+        if stat := await self._from_inline(view):
             return self._kept(stat)
-        if len(view) > LARGE_BYTES:
-            await self.refuse_early()
+        if len(view) > MAX_UNCHECKED_BYTES:
+            await self.check_target()
         upload = await self._upload()
         chunk_bytes = upload.chunk_bytes
         upload.expect(-(-len(view) // chunk_bytes))
@@ -124,15 +117,13 @@ class Ingest:
             await upload.abort()
             raise
 
-    async def _short(self, data: memoryview) -> Stat | None:
-        """Publish it with its contents; None where those have to go to chunk servers first."""
+    async def _from_inline(self, data: memoryview) -> Stat | None:
+        """Publish the file inline, or return None if its data must go to chunk servers."""
         if_version = await version_wanted(self.context.session, self.if_version, self.path)
         session, now = await self.context.session.opened(), self.context.runtime.clock.seconds()
         chunk_bytes = self.chunk_bytes or session.chunk_bytes
         length = len(data)
-        if length > chunk_bytes or not session.takes_inline(
-            length, now, self.path, self.replication
-        ):
+        if length > chunk_bytes or not is_inline(session, now, self.path, length, self.replication):
             return None
         request = Publish(
             path=self.path,
@@ -145,7 +136,7 @@ class Ingest:
             attributes=self.attributes,
         )
         try:
-            node = await publish_along(self.context, session, request, bytes(data))
+            node = await publish_inline(self.context, session, request, bytes(data))
         finally:
             session.end_upload(request.content_id)
         if node is None:
@@ -169,9 +160,9 @@ class Ingest:
         """An upload of bytes that come later.
 
         :raises AlreadyExists: where there is a file that may not be replaced; and as
-            :meth:`refuse_early`.
+            :meth:`check_target`.
         """
-        await self.refuse_early()
+        await self.check_target()
         upload = await self._upload()
         if_version = self.if_version or 0
         return StreamUpload(self.context, upload, replace=self.overwrite, if_version=if_version)
@@ -184,11 +175,11 @@ class Ingest:
         meanwhile.
         """
         try:
-            content, takes_parts = await open_content(self.context, self.path)
+            content = await open_content(self.context, self.path)
         except NoSuchPath:
             return StreamUpload(self.context, await self._upload(), replace=False, appends=True)
         stat = content.stat
-        base = await look_at_base(self.context, content, takes_parts=takes_parts)
+        base = await look_at_base(self.context, content, takes_parts=content.takes_parts)
         upload = Upload(
             self.context,
             await self.context.session.opened(),
@@ -208,8 +199,8 @@ class Ingest:
             raise
         return writer
 
-    async def refuse_early(self) -> None:
-        """Say now what publishing would say.
+    async def check_target(self) -> None:
+        """Raise now the error that publishing would raise, before any data is sent.
 
         :raises AlreadyExists, IsAFolder, VersionConflict: of the path.
         :raises NoSuchPath, NotAFolder: of the folder that it should be in.
@@ -231,8 +222,8 @@ class Ingest:
             raise AlreadyExists("it exists already", self.path, advice=TO_REPLACE)
 
     async def _from_source(self, source: LocalSource) -> Stat:
-        if source.size > LARGE_BYTES:
-            await self.refuse_early()
+        if source.size > MAX_UNCHECKED_BYTES:
+            await self.check_target()
         upload = await self._upload()
         chunk_bytes = upload.chunk_bytes
         upload.expect(-(-source.size // chunk_bytes))
@@ -287,21 +278,10 @@ class Ingest:
         )
 
 
-async def open_content(context: Context, path: str) -> tuple[Content, bool]:
-    """The version that a file has now; and whether an append may keep a part of its last chunk.
-
-    :raises NoSuchPath, IsAFolder: as they say.
-    """
-    opened = await context.lookups.open(path)
-    stat = Stat.from_wire(opened.node)
-    if stat.is_folder:
-        raise IsAFolder("this is a folder", stat.path)
-    return Content(context, stat, opened.page), opened.takes_parts
-
-
-async def look_up(context: Context, path: str) -> Stat:
-    """:raises NoSuchPath: where nothing has this path."""
-    return Stat.from_wire(await context.lookups.find(path))
+def check_replication(replication: int | None, path: str = "") -> None:
+    """Raise InvalidRequest if `replication` is out of range."""
+    if replication is not None and not 1 <= replication <= MAX_REPLICATION:
+        raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", path)
 
 
 def _let_go(opened: Whole | LocalSource | BinaryIO) -> None:
