@@ -65,6 +65,10 @@ def explain(reason: Failure) -> GridError:
     text = _openssl_text(reason.value)
     if "did not return a certificate" in text:
         return NotPermitted("it showed no certificate")
+    if "certificate verify failed" in text:
+        return NotPermitted(
+            "its certificate is not valid", advice="check that it is of this grid and not expired"
+        )
     if "alert" in text and ("certificate" in text or "unknown ca" in text):
         said = text.rpartition("alert ")[2]
         return NotPermitted(
@@ -136,7 +140,7 @@ class Gate(TlsTransport):
 
     @property
     def resumed(self) -> bool:
-        """Whether the peer showed its certificate on an earlier connection, not on this."""
+        """Whether the peer may have shown its certificate only on an earlier connection."""
         return self._records.resumed
 
     def _explain(self, reason: Failure) -> GridError:

@@ -12,6 +12,7 @@ import socket
 from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import cache
 from typing import Any
 
 from OpenSSL import SSL
@@ -27,6 +28,7 @@ from twisted.internet.interfaces import (
 )
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.internet.tcp import Connection
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -53,6 +55,25 @@ _TCP_RTO_MAX_MS = 44  # linux/tcp.h; Python has no name for it
 
 _MAX_SENT_BYTES = SEND_BYTES + 8 * 1024
 """A rest as short as a frame's header goes out with what is before it."""
+
+_log = Logger()
+
+
+@cache
+def records_class() -> type[Records]:
+    """The fastest implementation of TLS records that works with the installed libraries."""
+    try:
+        from filegrid.net.native_records import NativeRecords, self_test
+
+        self_test()
+    except Exception as error:  # a changed private API can fail in any way
+        _log.warn(
+            "TLS is slower than usual with this release of pyOpenSSL or cryptography ({error!r});"
+            " upgrade FileGrid",
+            error=error,
+        )
+        return Records
+    return NativeRecords
 
 
 def _send_again_soon(handle: socket.socket) -> None:
@@ -95,7 +116,7 @@ class TlsTransport(Protocol):
         self.blocked = False
         self.received_bytes = 0
         self._connection = connection
-        self._records = Records(connection, slabs)
+        self._records = records_class()(connection, slabs)
         self._slabs = slabs
         self._clock = clock
         self._below: Any = None  # ITransport and IConsumer

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock, patch
 
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from OpenSSL import SSL
 from twisted.internet.address import IPv4Address
@@ -24,11 +24,12 @@ from zope.interface import implementer
 
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Identity
-from filegrid.net import records
+from filegrid.net import native_records
 from filegrid.net.credentials import VERIFY_BOTH
 from filegrid.net.descriptor import MAX_UNSENT_BYTES, Descriptor
 from filegrid.net.handshake import HANDSHAKE_SECONDS, ClientSide, Gate, ServerSide
-from filegrid.net.records import SLAB_BYTES, VIEW_BYTES, Slabs
+from filegrid.net.native_records import VIEW_BYTES
+from filegrid.net.records import SLAB_BYTES, Slabs
 from filegrid.net.socket_tls import CLOSE_SECONDS, FULL_BYTES
 from tests.net.papers import credentials, credulous_stranger, folder
 from tests.net.sockets import Turner, attach, pair
@@ -149,7 +150,12 @@ class Case(SynchronousTestCase):
 
 class BytesTests(Case):
     @given(st.lists(st.tuples(st.booleans(), st.integers(0, 700_000)), max_size=12), st.booleans())
-    @settings(max_examples=50, deadline=None, database=None)
+    @settings(
+        max_examples=50,
+        deadline=None,
+        database=None,
+        suppress_health_check=[HealthCheck.differing_executors],  # test_records runs it too
+    )
     def test_both_ways(self, writes: list[tuple[bool, int]], settled: bool) -> None:
         """Writes of any size, in both directions at once, arrive byte for byte."""
         ends = self.meet()
@@ -169,26 +175,6 @@ class BytesTests(Case):
         client.tls.writeSequence([b"one", b"", memoryview(b"two"), bytes(300_000), b"three"])
         self.turner.settle()
         self.assertEqual(server.received, b"onetwo" + bytes(300_000) + b"three")
-
-    def test_kept_pieces(self) -> None:
-        """What was received stays as it is for as long as it is kept."""
-        self.patch(records, "VIEW_BYTES", 64 * 1024)  # a socket brings less at once than a slab
-        client, server = self.meet()
-        data = random.Random(1).randbytes(40 * SLAB_BYTES)
-        client.produce([data[at : at + 300_000] for at in range(0, len(data), 300_000)])
-        self.turner.settle()
-        self.assertTrue(any(isinstance(piece, memoryview) for piece in server.pieces))
-        self.assertTrue(server.received == data)
-
-    def test_lent_pieces(self) -> None:
-        """Who keeps nothing gets views of short pieces as well; others get copies of them."""
-        data = random.Random(1).randbytes(2 * records.COPIED_BYTES)
-        for keeps, kind in ((True, bytes), (False, memoryview)):
-            self.patch(Application, "keeps_received", keeps)
-            client, server = self.meet()
-            client.tls.write(data)
-            self.turner.settle()
-            self.assertEqual((server.received, type(server.pieces[0])), (data, kind))
 
     def test_tickets(self) -> None:
         """Session tickets that a server sends after the handshake are no trouble."""
@@ -438,17 +424,6 @@ class EndTests(Case):
         self.assertIn("10.0.0.9:40000", str(server.lost.value))
         self.assertIsNotNone(client.lost)
 
-    def test_no_memory(self) -> None:
-        """What OpenSSL has no memory for ends its connection at once, and is held against no
-        other."""
-        client, _ = self.meet()
-        failing = Mock(wraps=SSL._lib)  # type: ignore[attr-defined]
-        failing.BIO_write = lambda _, *data: SSL._lib.BIO_write(SSL._ffi.NULL, *data)  # type: ignore[attr-defined]
-        client.tls.write(b"x")
-        with patch.object(records, "_lib", failing):
-            self.assertRaises(MemoryError, self.turner.settle)
-        self.assertEqual(SSL._lib.ERR_peek_error(), 0)  # type: ignore[attr-defined]
-
     def test_abort_within_data(self) -> None:
         """A protocol may abort from within dataReceived; nothing more reaches it."""
         client, server = self.meet()
@@ -504,7 +479,7 @@ class HandshakeTests(Case):
         self.turner.settle()
         error = self.failureResultOf(client.up, NotPermitted).value
         assert isinstance(error, GridError)
-        self.assertIn("has expired", str(error))
+        self.assertIn("expired", str(error))
 
     def test_silence(self) -> None:
         """A silent peer is dropped at the deadline."""
@@ -530,6 +505,42 @@ class HandshakeTests(Case):
         near.close()
         self.turner.settle()
         self.assertEqual((side.gates, self.turner.readers), (set(), set()))
+
+
+class NativeTests(Case):
+    """Buffers and memory of the fast path."""
+
+    def test_kept_pieces(self) -> None:
+        """What was received stays as it is for as long as it is kept."""
+        # A socket delivers less than a slab at once.
+        self.patch(native_records, "VIEW_BYTES", 64 * 1024)
+        client, server = self.meet()
+        data = random.Random(1).randbytes(40 * SLAB_BYTES)
+        client.produce([data[at : at + 300_000] for at in range(0, len(data), 300_000)])
+        self.turner.settle()
+        self.assertTrue(any(isinstance(piece, memoryview) for piece in server.pieces))
+        self.assertTrue(server.received == data)
+
+    def test_lent_pieces(self) -> None:
+        """Who keeps nothing gets views of short pieces as well; others get copies of them."""
+        data = random.Random(1).randbytes(2 * native_records.COPIED_BYTES)
+        for keeps, kind in ((True, bytes), (False, memoryview)):
+            self.patch(Application, "keeps_received", keeps)
+            client, server = self.meet()
+            client.tls.write(data)
+            self.turner.settle()
+            self.assertEqual((server.received, type(server.pieces[0])), (data, kind))
+
+    def test_no_memory(self) -> None:
+        """What OpenSSL has no memory for ends its connection at once, and is held against no
+        other."""
+        client, _ = self.meet()
+        failing = Mock(wraps=SSL._lib)  # type: ignore[attr-defined]
+        failing.BIO_write = lambda _, *data: SSL._lib.BIO_write(SSL._ffi.NULL, *data)  # type: ignore[attr-defined]
+        client.tls.write(b"x")
+        with patch.object(native_records, "_lib", failing):
+            self.assertRaises(MemoryError, self.turner.settle)
+        self.assertEqual(SSL._lib.ERR_peek_error(), 0)  # type: ignore[attr-defined]
 
 
 class SlabsTests(SynchronousTestCase):
