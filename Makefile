@@ -44,7 +44,7 @@ dist: $(VENV)/.installed
 	deploy/one_file/try.sh
 
 wheelhouse: $(VENV)/.installed
-	$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --wheel-dir dist/wheelhouse '.[s3,mount,fsspec]'
+	$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --wheel-dir dist/wheelhouse '.[mount,fsspec]'
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info _trial_temp* .mypy_cache .ruff_cache .hypothesis

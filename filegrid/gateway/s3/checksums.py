@@ -10,7 +10,9 @@ import hashlib
 import zlib
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Protocol
+from typing import Protocol
+
+from awscrt import checksums as crt
 
 from filegrid.gateway.s3.errors import S3Error, not_there
 from filegrid.runtime import Bytes
@@ -46,26 +48,10 @@ class Crc:
         return self._value.to_bytes(self._size, "big")
 
 
-def _awscrt(name: str) -> Any:
-    """An optional package: in Python itself these are a thousand times slower.
-
-    :param name: of the checksum that is wanted.
-    :raises S3Error: where the package is missing.
-    """
-    try:
-        from awscrt import checksums
-    except ImportError:
-        raise not_there(
-            f"the checksum {name.upper()} without the package awscrt (at the gateway:"
-            " pip install 'filegrid[s3]')"
-        ) from None
-    return checksums
-
-
 ALGORITHMS: Mapping[str, Callable[[], Running]] = {
     "crc32": lambda: Crc(zlib.crc32, 4),
-    "crc32c": lambda: Crc(_awscrt("crc32c").crc32c, 4),
-    "crc64nvme": lambda: Crc(_awscrt("crc64nvme").crc64nvme, 8),
+    "crc32c": lambda: Crc(crt.crc32c, 4),
+    "crc64nvme": lambda: Crc(crt.crc64nvme, 8),
     "sha1": lambda: hashlib.sha1(usedforsecurity=False),
     "sha256": hashlib.sha256,
     "sha512": hashlib.sha512,
@@ -128,7 +114,7 @@ def combined(name: str, parts: Sequence[tuple[str, int]], *, whole: bool) -> str
         running = begin(name)
         running.update(b"".join(digests))
         return f"{encoded(running.digest())}-{len(parts)}"
-    combine = getattr(_awscrt(name), f"combine_{name}")
+    combine = getattr(crt, f"combine_{name}")
     value = int.from_bytes(digests[0], "big")
     for digest, (_, length) in zip(digests[1:], parts[1:], strict=True):
         value = combine(value, int.from_bytes(digest, "big"), length)
