@@ -18,6 +18,7 @@ from filegrid.head.state.redundancy_scheme import (
     RedundancyScheme,
     decode_scheme,
 )
+from filegrid.head.state.rows import MAX_VARIABLES
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, Part, join_path
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
@@ -150,13 +151,15 @@ class ChunkView:
 
     def records(self, chunk_ids: Sequence[bytes]) -> dict[ChunkId, ChunkRecord]:
         """As :meth:`chunk`, of many at once; those that are None there are left out."""
-        marks = ",".join("?" * len(chunk_ids))
         found: dict[ChunkId, ChunkRecord] = {}
         with self.moment():
-            for row in self.reads.execute(_RELEASED_OF.format(marks), chunk_ids):
-                found[row[0]] = _released(row)
-            for row in self.reads.execute(_CHUNKS_OF.format(marks), chunk_ids):
-                found[row[0]] = _record(row)
+            for start in range(0, len(chunk_ids), MAX_VARIABLES):
+                ids = chunk_ids[start : start + MAX_VARIABLES]
+                marks = ",".join("?" * len(ids))
+                for row in self.reads.execute(_RELEASED_OF.format(marks), ids):
+                    found[row[0]] = _released(row)
+                for row in self.reads.execute(_CHUNKS_OF.format(marks), ids):
+                    found[row[0]] = _record(row)
         return found
 
     def contents_of(self, chunk_id: bytes) -> list[tuple[ContentId, str]]:

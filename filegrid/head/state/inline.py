@@ -48,18 +48,18 @@ class Readable(ChainMap[bytes, Fresh]):
 
 
 _ADD = "INSERT INTO inline VALUES (ROWS)"
-_DROP = "DELETE FROM inline WHERE content_id = ? AND position = ? RETURNING length(data)"
+_LENGTH = "SELECT length(data) FROM inline WHERE content_id = ? AND position = ?"
+_DROP = "DELETE FROM inline WHERE content_id = ? AND position = ?"
 _SHARE = """WITH shared(new, source, more, count) AS (VALUES (ROWS))
     INSERT INTO inline SELECT new, position + more, data
-    FROM shared CROSS JOIN inline ON content_id = source AND position < count
-    RETURNING length(data)"""
+    FROM shared CROSS JOIN inline ON content_id = source AND position < count"""
+_SHARED_LENGTHS = """WITH shared(new, source, more, count) AS (VALUES (ROWS))
+    SELECT length(data) FROM shared CROSS JOIN inline ON content_id = source AND position < count"""
 _WRITTEN = """SELECT content_id, position FROM inline
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""  # without SELECT: a scan
-_SETTLE = """WITH stored(content, place, id, length, digest) AS (VALUES (ROWS))
-    INSERT OR REPLACE INTO chunks SELECT content, place, id, stored.length, stored.digest
-    FROM stored CROSS JOIN chunks ON chunks.content_id = content AND chunks.position = place
-    WHERE chunks.length = stored.length AND chunks.digest = stored.digest
-    RETURNING content_id, position"""
+_CHUNKS = """SELECT content_id, position, length, digest FROM chunks
+    WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
+_SETTLE = "INSERT OR REPLACE INTO chunks VALUES (ROWS)"
 _DROP_SETTLED = """DELETE FROM inline
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
 _COUNT = "SELECT count(*), ifnull(sum(length(data)), 0) FROM inline"
@@ -72,7 +72,8 @@ _STAND_IN = """INSERT INTO inline SELECT content_id, 0, x'' FROM chunks AS one
     AND NOT EXISTS (SELECT 1 FROM inline WHERE inline.content_id = one.content_id)
     AND NOT EXISTS (SELECT 1 FROM chunks
         WHERE content_id = one.content_id AND position >= ?)"""
-_DROP_LOST = "DELETE FROM inline WHERE data = x'' RETURNING content_id, position"
+_LOST = "SELECT content_id, position FROM inline WHERE data = x''"
+_DROP_LOST = "DELETE FROM inline WHERE data = x''"
 _NAME_LOST = """UPDATE chunks SET chunk_id = content_id
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
 """Both kinds of ids come from the same numbers, and each number is used once. No content has two
@@ -112,8 +113,9 @@ class Inline:
         """
         if self._registers.now.inline_contents:
             self.write([source for _, source, _, count in shared if count])
-            for (length,) in list(read_rows(self._database, _SHARE, shared)):
+            for (length,) in list(read_rows(self._database, _SHARED_LENGTHS, shared)):
                 self._count(1, length)
+            write_rows(self._database, _SHARE, shared)
 
     def drop(self, content_id: bytes, position: int) -> bool:
         """Whether it was here."""
@@ -122,8 +124,9 @@ class Inline:
             return True
         if not self._has_written:
             return False
-        found = self._database.execute(_DROP, (content_id, position)).fetchall()
+        found = self._database.execute(_LENGTH, (content_id, position)).fetchall()
         for (length,) in found:
+            self._database.execute(_DROP, (content_id, position))
             self._count(-1, -length)
         return bool(found)
 
@@ -135,9 +138,9 @@ class Inline:
         fresh = {place for place in stored if place[1] == 0 and place[0] in self.fresh}
         others = [place for place in stored if place not in fresh] if self._has_written else []
         here = fresh.union(read_rows(self._database, _WRITTEN, others))
-        rows = [(*place, *chunk[:3]) for place, chunk in stored.items() if place in here]
-        found = set(read_rows(self._database, _SETTLE, rows))
-        settled = [place for place in stored if place in found]
+        chunks = set(read_rows(self._database, _CHUNKS, [one for one in stored if one in here]))
+        settled = [one for one, new in stored.items() if (*one, new.length, new.digest) in chunks]
+        write_rows(self._database, _SETTLE, [(*one, *stored[one][:3]) for one in settled])
         for place in settled:
             if place in fresh:
                 self._take(place[0])
@@ -201,7 +204,8 @@ class Inline:
         :returns: how many these are.
         """
         self.write()
-        lost = self._database.execute(_DROP_LOST).fetchall()
+        lost = self._database.execute(_LOST).fetchall()
+        self._database.execute(_DROP_LOST)
         write_rows(self._database, _NAME_LOST, lost)
         now = self._registers.now
         now.inline_contents, now.inline_bytes = self._database.execute(_COUNT).fetchone()

@@ -22,6 +22,9 @@ sqlite3.register_adapter(bytes, getattr(bytes, "__bytes__", bytes))  # Python 3.
 MAX_ROWS = 64
 """In one statement: more save little, and a connection keeps few statements prepared."""
 
+MAX_VARIABLES = 999
+"""In one statement: SQLite before 3.32 refuses more."""
+
 ROWS = "(ROWS)"
 """Stands in a statement for its rows: ``VALUES (ROWS)``, or ``IN (ROWS)``."""
 
@@ -42,7 +45,7 @@ def _parts(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
     """Pieces whose lengths are powers of two, so that a few prepared statements serve them all."""
     start = 0
     while left := len(rows) - start:
-        size = min(MAX_ROWS, 1 << left.bit_length() - 1)
+        size = 1 << min(left, MAX_ROWS, MAX_VARIABLES // len(rows[0])).bit_length() - 1
         yield rows[start : start + size]
         start += size
 
