@@ -9,6 +9,7 @@ from filegrid.head.service import Head
 from filegrid.model import Role
 from filegrid.node import NodeService, Opening
 from filegrid.options import ServiceOptions
+from filegrid.requirements import check_sqlite
 
 
 class Options(ServiceOptions):
@@ -21,6 +22,7 @@ def make_service(options: Options) -> IService:
 
     :raises GridError: one line: what is wrong, and what mends it.
     """
+    check_sqlite()
     return NodeService(
         Role.HEAD,
         options.settings(),

@@ -20,6 +20,8 @@ MAX_DROPS = 10_000
 WHO_ASKS = f"{HIDDEN}-who-asks"
 """A name that is in no folder: the kernel asks for it on behalf of our thread."""
 
+_O_PATH: int = getattr(os, "O_PATH", 0o10000000)  # some conda-forge builds lack the name
+
 
 class KernelCache:
     """Has the kernel forget what others have changed.
@@ -77,7 +79,7 @@ class KernelCache:
     def _take_name(self, path: str) -> None:
         folder, _, name = path.rpartition("/")
         with suppress(OSError):  # where that is not allowed it stays one file until it is closed
-            opened = os.open(f"{self._mount_point}{folder}/", os.O_PATH | os.O_DIRECTORY)
+            opened = os.open(f"{self._mount_point}{folder}/", _O_PATH | os.O_DIRECTORY)
             try:
                 # Who has files open keeps this mount after it was taken away, and there may be
                 # another one by now, or what lay below it: the file itself would be removed.

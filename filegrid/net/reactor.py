@@ -28,8 +28,9 @@ from filegrid.runtime import Runtime, Threads
 
 T = TypeVar("T")
 
+_CLOCK_BOOTTIME = 7  # from <linux/time.h>; Python builds for an old C library lack the name
 
-boot_seconds: Callable[[], float] = partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+boot_seconds: Callable[[], float] = partial(time.clock_gettime, _CLOCK_BOOTTIME)
 """Seconds since the machine started, its sleep included; no wall clock moves them (R5)."""
 
 
