@@ -7,21 +7,20 @@ What is removed meanwhile is not in it; what cannot be read breaks it off.
 from __future__ import annotations
 
 import os
-import time
 from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextlib import aclosing
 from stat import S_IFDIR, S_IFLNK, S_IFREG
 from tarfile import BLOCKSIZE, DIRTYPE, PAX_FORMAT, SYMTYPE, TarInfo
-from zipfile import ZipFile, ZipInfo
 
 from twisted.internet.defer import Deferred
 
 from filegrid.client.content import Content
 from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.errors import NoSuchPath, NotAFolder
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.streams import WHOLE_BYTES, Stream
+from filegrid.gateway.zip_format import Entry, ZipStream
 from filegrid.http.messages import Pieces
 from filegrid.runtime import Bytes
 
@@ -30,9 +29,6 @@ SMALL_AHEAD = 16
 round trip each."""
 
 _KINDS = {"file": S_IFREG, "folder": S_IFDIR, "link": S_IFLNK}
-
-_EARLIEST, _LATEST = (1980, 1, 1, 0, 0, 0), (2107, 12, 31, 23, 59, 58)
-"""That zip can say."""
 
 
 async def tar(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
@@ -56,30 +52,25 @@ async def tar(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
 
 
 async def zipped(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
-    """For desktops. Its table of contents is in memory until the end: half a KiB a file."""
-    out = _Out()
-    archive = ZipFile(out, "w")  # type: ignore[call-overload]  # it needs no more of a file
+    """Yield a zip archive. Its directory stays in memory: about 60 bytes and the name per file."""
+    archive = ZipStream()
     async with aclosing(_everything(client, top)) as entries:
         async for name, stat, body in entries:
-            info = _in_zip(name, stat)
+            entry = Entry(
+                name=f"{name}/" if stat.is_folder else name,
+                mode=_KINDS[stat.kind] | _mode(stat),
+                modified=stat.dated_ns // NANOSECONDS,
+            )
             if stat.kind != "file":
-                archive.writestr(info, os.fsencode(stat.target))
-                continue
-            with archive.open(info, "w", force_zip64=stat.size >= 1 << 31) as file:
-                async for piece in body:
-                    file.write(piece)
-                    yield out.take()
-            yield out.take()
-    archive.close()
-    yield out.take()
-
-
-def _in_zip(name: str, stat: Stat) -> ZipInfo:
-    seconds = stat.mtime if stat.modified is None else stat.modified
-    changed = min(max(_EARLIEST, time.gmtime(max(0, seconds))[:6]), _LATEST)
-    info = ZipInfo(f"{name}/" if stat.is_folder else name, changed)
-    info.external_attr = (_KINDS[stat.kind] | _mode(stat)) << 16
-    return info
+                yield archive.whole(entry, os.fsencode(stat.target))
+            elif stat.size <= WHOLE_BYTES:
+                yield archive.whole(entry, b"".join([piece async for piece in body]))
+            else:
+                async with aclosing(archive.streamed(entry, stat.size, body)) as pieces:
+                    async for piece in pieces:
+                        yield piece
+    for piece in archive.end():
+        yield piece
 
 
 ARCHIVES: Mapping[str, tuple[str, Callable[[GridClient, Stat], AsyncGenerator[Bytes, None]]]] = {
@@ -87,25 +78,6 @@ ARCHIVES: Mapping[str, tuple[str, Callable[[GridClient, Stat], AsyncGenerator[By
     "zip": ("application/zip", zipped),
 }
 """The type of each, and what makes it."""
-
-
-class _Out:
-    """A file object that can only be written to."""
-
-    def __init__(self) -> None:
-        self._pieces: list[bytes] = []
-
-    def write(self, data: Bytes) -> int:
-        self._pieces.append(bytes(data))
-        return len(data)
-
-    def flush(self) -> None:
-        pass
-
-    def take(self) -> bytes:
-        """What was written since the last time."""
-        pieces, self._pieces = self._pieces, []
-        return b"".join(pieces)
 
 
 def _mode(stat: Stat) -> int:
