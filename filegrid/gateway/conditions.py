@@ -48,6 +48,24 @@ def failed(headers: Headers, tag: str | None, modified: float, *, reads: bool) -
     return None
 
 
+def failed_for_folder(headers: Headers, *, reads: bool) -> int | None:
+    """Return the status that ends a request for an existing folder: 412, 304, or None to go on.
+
+    A folder's version and time do not change with its contents, so it has neither an entity tag
+    nor a date to compare. Only ``*`` matches it.
+
+    :raises HttpError: 400 for If-Unmodified-Since, which would pass although files have changed.
+    """
+    wanted = headers.get("if-match")
+    if wanted is None and "if-unmodified-since" in headers:
+        raise HttpError(400, "If-Unmodified-Since is supported for files, but not for folders")
+    if wanted not in (None, "*"):
+        return 412
+    if headers.get("if-none-match") == "*":
+        return 304 if reads else 412
+    return None
+
+
 def wanted_span(headers: Headers, size: int, tag: str, modified: float) -> Span | None:
     """The part of a file that GET asks for; None for all of it, as where it asks for several.
 

@@ -14,22 +14,22 @@ DELETE                     removes a file or an empty folder; with ``?recursive=
 
 from __future__ import annotations
 
-import mimetypes
 import re
 from collections.abc import AsyncGenerator, Callable, Coroutine, Sequence
 from contextlib import suppress
 from json import dumps
 from typing import Any, TypeVar
-from urllib.parse import parse_qs, quote, unquote_to_bytes
+from urllib.parse import quote, unquote_to_bytes
 
 from twisted.internet.defer import Deferred
 
 from filegrid.client.grid import GridClient
 from filegrid.client.stat import Stat
 from filegrid.errors import AlreadyExists, IsAFolder, NoSuchPath, VersionConflict
-from filegrid.gateway import conditions
+from filegrid.gateway import conditions, options
 from filegrid.gateway.archives import ARCHIVES
 from filegrid.gateway.conditions import http_date, wanted_span
+from filegrid.gateway.content_types import BINARY, type_of
 from filegrid.gateway.streams import WHOLE_BYTES, body_of
 from filegrid.gateway.unfinished import Expiry
 from filegrid.http.messages import (
@@ -46,8 +46,6 @@ from filegrid.runtime import Bytes
 
 TOP = b"/files"
 METHODS = "GET, HEAD, PUT, DELETE"
-
-_CONDITIONS = ("if-match", "if-none-match", "if-unmodified-since")
 
 _BROKEN = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 
@@ -76,14 +74,15 @@ class Files:
         path = path_of(request.path.removeprefix(TOP))
         await self._expiry.look(client, path)
         if request.method in ("GET", "HEAD"):
+            archive = options.parameters(request, "archive").get("archive")
+            if archive is not None:
+                return await send_archive(client, request, path, archive)
             try:
                 return await send_file(client, request, path)
             except IsAFolder:
-                if archive := said(request, "archive"):
-                    return await send_archive(client, path, archive)
-                return await _send_folder(client, path)
+                return await _send_folder(client, request, path)
         if request.method == "PUT" and request.path.endswith(b"/"):
-            return await _make_folder(client, path, request.body)
+            return await _make_folder(client, request, path)
         if request.method == "PUT":
             return await _take_file(client, request, path)
         if request.method == "DELETE":
@@ -125,7 +124,7 @@ async def send_file(client: GridClient, request: Request, path: str) -> Answer:
         return Answer(status=304, headers=headers)
     if ended is not None:
         raise _changed(path)
-    headers += _described(stat)
+    headers += _described(stat.name, type_of(stat) or BINARY)
     if request.method == "HEAD":
         return Answer(headers=headers, length=stat.size)
     span = wanted_span(request.headers, stat.size, tag, stat.mtime)
@@ -136,37 +135,55 @@ async def send_file(client: GridClient, request: Request, path: str) -> Answer:
     return Answer(status=206 if span else 200, headers=headers, body=body, length=end - start)
 
 
-def _described(stat: Stat) -> list[tuple[str, str]]:
-    """What the file is, and under which name to save it."""
-    kind = stat.content_type or mimetypes.guess_type(stat.name)[0] or "application/octet-stream"
+def _described(name: str, kind: str) -> list[tuple[str, str]]:
+    """Return the headers that give the type of a download, and the name to save it under."""
     place = "inline" if SHOWN.fullmatch(kind) else "attachment"
-    plain = re.sub(r"[^ !#-\[\]-~]", "_", stat.name)  # for clients that know no other characters
-    name = f"filename=\"{plain}\"; filename*=UTF-8''{quote(stat.name, safe='')}"
+    # For clients without filename*. Some of them decode "%", or end the name at ";".
+    plain = re.sub(r'[^ -~]|["\\%;]', "_", name)
+    names = f"filename=\"{plain}\"; filename*=UTF-8''{quote(name, safe='')}"
     return [
         ("Content-Type", as_header(kind)),
-        ("Content-Disposition", f"{place}; {name}"),
+        ("Content-Disposition", f"{place}; {names}"),
         ("X-Content-Type-Options", "nosniff"),
     ]
 
 
-async def _send_folder(client: GridClient, path: str) -> Answer:
+async def _send_folder(client: GridClient, request: Request, path: str) -> Answer:
     page, after = await client.list_page(path)
+    if is_folder_cached(request, path):
+        return Answer(status=304)
     kind = [("Content-Type", "application/json"), ("X-Content-Type-Options", "nosniff")]
     return Answer(headers=kind, body=_listed(client, path, page, after))
 
 
-async def send_archive(client: GridClient, path: str, archive: str) -> Answer:
-    """A folder with all below it as one file.
+async def send_archive(client: GridClient, request: Request, path: str, archive: str) -> Answer:
+    """Answer with a folder and everything below it as one file.
 
     :param archive: one of `ARCHIVES`.
+    :raises HttpError: 400 for another format, or if the path is a file.
     """
     if archive not in ARCHIVES:
         raise HttpError(400, f"archive is one of {', '.join(ARCHIVES)}")
+    with suppress(IsAFolder):
+        await client.open_read(path)
+        raise HttpError(400, "only a folder can be sent as an archive; omit ?archive for a file")
     top = await client.stat(path)
+    if is_folder_cached(request, path):
+        return Answer(status=304)
     content_type, make = ARCHIVES[archive]
-    name = f"{top.name or 'files'}.{archive}"
-    headers = _described(top._replace(path=f"/{name}", content_type=content_type))
-    return Answer(headers=headers, body=make(client, top))
+    headers = _described(f"{top.name or 'files'}.{archive}", content_type)
+    return Answer(headers=[*headers, ("Accept-Ranges", "none")], body=make(client, top))
+
+
+def is_folder_cached(request: Request, path: str) -> bool:
+    """Evaluate the conditions of a read of an existing folder. True means 304.
+
+    :raises HttpError: 412 if a condition fails, or 400 if it cannot be evaluated.
+    """
+    status = conditions.failed_for_folder(request.headers, reads=True)
+    if status == 412:
+        raise _changed(path)
+    return status == 304
 
 
 async def _listed(
@@ -181,26 +198,40 @@ async def _listed(
     yield b"\n]\n" if before == ",\n" else b"[]\n"
 
 
-async def _make_folder(client: GridClient, path: str, body: Body) -> Answer:
-    if body.length != 0:
+async def _make_folder(client: GridClient, request: Request, path: str) -> Answer:
+    options.parameters(request)
+    options.check_write(request.headers)
+    if request.body.length != 0:
         raise HttpError(400, "a path that ends with / is a folder, and has no body")
-    await client.mkdir(path, parents=True)
+    await options.verified_body(request).next()
+    there = await _there(client, request, path) if _has_condition(request) else None
+    if there is not None and there.is_folder:
+        return Answer(status=201)
+    if request.headers.get("if-none-match") == "*":
+        try:  # without `parents`, mkdir fails if another request was faster
+            await with_parents(client, path, lambda: client.mkdir(path))
+        except AlreadyExists:
+            raise _changed(path) from None
+    else:
+        await client.mkdir(path, parents=True)
     return Answer(status=201)
 
 
 async def _take_file(client: GridClient, request: Request, path: str) -> Answer:
-    need_whole(request)
+    options.parameters(request)
+    options.check_write(request.headers)
+    body = options.verified_body(request)
     there = await _there(client, request, path)
     if there is not None and there.is_folder:
         raise IsAFolder("this is a folder", path)
     if_version = _known_version(request, there)
-    options: dict[str, Any] = {
+    choices: dict[str, Any] = {
         "overwrite": there is not None or not _has_condition(request),
         "if_version": if_version,
         "content_type": from_header(request.headers.get("content-type") or ""),
     }
     try:
-        stat = await _store(client, path, request.body, options)
+        stat = await _store(client, path, body, choices)
     except (AlreadyExists, VersionConflict):
         if _has_condition(request):
             raise _changed(path) from None
@@ -208,19 +239,12 @@ async def _take_file(client: GridClient, request: Request, path: str) -> Answer:
     return Answer(status=201 if there is None else 200, headers=[("ETag", tag_of(stat))])
 
 
-def need_whole(request: Request) -> None:
-    """:raises HttpError: 501 where it has a part of a file, as `curl -C -` sends it: that would
-    become all of it."""
-    if "content-range" in request.headers:
-        raise HttpError(501, "a file is put whole; send all of it")
-
-
-async def _store(client: GridClient, path: str, body: Body, options: dict[str, Any]) -> Stat:
+async def _store(client: GridClient, path: str, body: Body, choices: dict[str, Any]) -> Stat:
     """Bytes go to chunk servers while more come; nothing is published of a body that breaks off."""
     if body.length is not None and body.length <= WHOLE_BYTES:
         data = await read_whole(body, WHOLE_BYTES)
-        return await with_parents(client, path, lambda: client.write_bytes(path, data, **options))
-    upload = await with_parents(client, path, lambda: client.open_write(path, **options))
+        return await with_parents(client, path, lambda: client.write_bytes(path, data, **choices))
+    upload = await with_parents(client, path, lambda: client.open_write(path, **choices))
     try:
         while piece := await body.next():
             await upload.write(piece)
@@ -242,8 +266,10 @@ async def with_parents(
 
 
 async def _remove(client: GridClient, request: Request, path: str) -> Answer:
+    asked = options.parameters(request, "recursive")
+    recursive = options.boolean("recursive", asked.get("recursive", "no"))
+    options.check_write(request.headers)
     there = await _there(client, request, path)
-    recursive = said(request, "recursive") == "yes"
     if_version = _known_version(request, there)
     await client.remove(path, recursive=recursive, if_version=if_version)
     return Answer(status=204)
@@ -267,14 +293,18 @@ async def _there(client: GridClient, request: Request, path: str) -> Stat | None
     if found is not None and _has_condition(request):
         with suppress(NoSuchPath):
             seen = await read_as(client, found)
-    tag, modified = (tag_of(seen), seen.mtime) if seen else (None, 0.0)
-    if conditions.failed(request.headers, tag, modified, reads=False) is not None:
+    if seen is not None and seen.is_folder:
+        status = conditions.failed_for_folder(request.headers, reads=False)
+    else:
+        tag, modified = (tag_of(seen), seen.mtime) if seen else (None, 0.0)
+        status = conditions.failed(request.headers, tag, modified, reads=False)
+    if status is not None:
         raise _changed(path)
     return found
 
 
 def _has_condition(request: Request) -> bool:
-    return any(name in request.headers for name in _CONDITIONS)
+    return any(name in request.headers for name in options.CONDITIONS)
 
 
 def _known_version(request: Request, there: Stat | None) -> int | None:
@@ -284,8 +314,3 @@ def _known_version(request: Request, there: Stat | None) -> int | None:
 
 def _changed(path: str) -> HttpError:
     return HttpError(412, f"{path}: it is not what the request's conditions suppose")
-
-
-def said(request: Request, name: str) -> str:
-    """A parameter of the query; empty where it is not there."""
-    return parse_qs(request.query.decode("latin-1")).get(name, [""])[0]

@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from filegrid.client.grid import GridClient
@@ -25,13 +26,8 @@ from filegrid.errors import (
     NoSuchPath,
     NotPermitted,
 )
-from filegrid.gateway.files import (
-    need_whole,
-    path_of,
-    said,
-    send_archive,
-    send_file,
-)
+from filegrid.gateway import options
+from filegrid.gateway.files import is_folder_cached, path_of, send_archive, send_file
 from filegrid.gateway.page import shared
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.http.messages import Answer, HttpError, Request, from_header
@@ -94,11 +90,19 @@ async def _send(client: GridClient, share: Share, request: Request, names: Seque
     path = share.path
     if share.kind == "folder":
         path = join_path([*split_path(path), *names])
+    # Mail programs and social networks add tracking parameters to the links that people click.
+    archive = options.parameters(request, "archive", ignore_unknown=True).get("archive")
     try:
-        return await send_file(client, request, path)
-    except IsAFolder:
-        if archive := said(request, "archive"):
-            return await send_archive(client, path, archive)
+        if archive is not None:
+            return await send_archive(client, request, path, archive)
+        with suppress(IsAFolder):
+            return await send_file(client, request, path)
+        if is_folder_cached(request, path):
+            return Answer(status=304)
+    except HttpError as error:
+        if error.status == 412:  # its message has the path in the grid
+            raise HttpError(412, "the conditions of the request are not met") from None
+        raise
     top = b"/".join(request.path.split(b"/")[:3]).decode()
     own = share.path.rpartition("/")[2] or "files"
     page = shared.listing(client, path, f"{top}/", [own, *names])
@@ -108,6 +112,8 @@ async def _send(client: GridClient, share: Share, request: Request, names: Seque
 async def _take(client: GridClient, share: Share, request: Request, names: Sequence[str]) -> Answer:
     """A new file, beside what is there."""
     if request.method in ("GET", "HEAD") and not names:
+        if options.parameters(request, "archive", ignore_unknown=True):
+            raise HttpError(405, "this link is for adding files only", [("Allow", "PUT")])
         folder = await client.stat(share.path)  # or its maker may add nothing any more
         return Answer(headers=shared.HEADERS, body=shared.drop(folder.name))
     if request.method != "PUT":
@@ -116,12 +122,18 @@ async def _take(client: GridClient, share: Share, request: Request, names: Seque
         raise HttpError(400, "put a file, by its name: end the address with / and curl adds it")
     if names[0] == UPLOADS:  # a file there would keep all others from uploading large ones
         raise HttpError(400, _WORDS[400])
-    need_whole(request)
+    options.parameters(request)
+    options.check_write(request.headers)
+    # If-None-Match is always met, because the file gets a name that is free.
+    options.reject_conditions(
+        request.headers, "if-match", "if-unmodified-since", reason="this link never replaces a file"
+    )
+    body = options.verified_body(request)
     tried = _names(names[0])
     kind = from_header(request.headers.get("content-type") or "")
     upload = await client.open_write(_within(share.path, next(tried)), content_type=kind)
     try:
-        while piece := await request.body.next():
+        while piece := await body.next():
             await upload.write(piece)
         path = None
         while True:

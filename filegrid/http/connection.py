@@ -294,7 +294,7 @@ class Connection(Protocol):
         if not keeps:
             lines.append("Connection: close")
         text = "\r\n".join(lines)
-        assert text.count("\n") == len(lines) - 1, "a header has more than one line"
+        assert text.count("\n") == text.count("\r") == len(lines) - 1, "a header has a line break"
         return f"{text}\r\n\r\n".encode("latin-1")
 
     def _write(self, pieces: Sequence[Bytes]) -> None:

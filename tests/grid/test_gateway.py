@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import io
 import json
 import os
@@ -240,6 +241,101 @@ class Changes(FilesCase):
         self.assertEqual(self.ask("GET", "/files/%1B[31m")[2][:10], b"/\\x1b[31m:")  # on a terminal
         status, headers, _ = self.ask("POST", "/files/a")
         self.assertEqual((status, "PUT" in headers["Allow"]), (405, True))
+
+
+def b64(algorithm, data):
+    return base64.b64encode(hashlib.new(algorithm, data).digest()).decode()
+
+
+class Options(FilesCase):
+    def test_digests(self):
+        """A body is stored only if it matches every digest that the request states."""
+        for data in (b"", b"short", content(300_000)):
+            self.put("/a", b"old", overwrite=True)
+            for hashed, status, stored in ((b"other", 400, b"old"), (data, 200, data)):
+                for header in (
+                    ("content-md5", b64("md5", hashed)),
+                    ("content-digest", f"md5=:{b64('md5', data)}:, sha=:{b64('sha1', hashed)}:"),
+                    ("repr-digest", f"sha-512=:{b64('sha512', hashed)}:"),
+                    ("digest", f"SHA-256={b64('sha256', hashed)}"),
+                ):
+                    self.assertEqual(self.ask("PUT", "/files/a", data, [header])[0], status, header)
+                    self.assertEqual(self.read("/a"), stored)
+
+    def test_rejected_headers(self):
+        self.put("/a", b"old")
+        for header, status in (
+            (("content-md5", hashlib.md5(b"new").hexdigest()), 400),
+            (("content-md5", "\xe4"), 400),
+            (("content-digest", "unixsum=:AAAA:"), 400),
+            (("content-encoding", "gzip"), 415),
+            (("range", "bytes=1-3"), 501),
+            (("trailer", "Content-MD5"), 501),
+            (("x-amz-meta-a", "b"), 501),
+            (("overwrite", "F"), 501),
+        ):
+            self.assertEqual(self.ask("PUT", "/files/a", b"new", [header])[0], status, header)
+        self.assertEqual(self.ask("DELETE", "/files/a", headers=[("range", "bytes=0-0")])[0], 501)
+        self.assertEqual(self.read("/a"), b"old")
+
+    def test_parameters(self):
+        self.run_(self.client.mkdir("/d"))
+        self.put("/d/a", b"old")
+        for method, target, status in (
+            ("PUT", "d/a?append=yes", 400),
+            ("PUT", "e/?mode=700", 400),
+            ("GET", "d/a?version=1", 400),
+            ("GET", "d/a?archive=zip", 400),
+            ("GET", "d?archive", 400),
+            ("GET", "d?archive=zip&archive=tar", 400),
+            ("GET", "d/a?_=1700000000", 200),
+            ("DELETE", "d/a?dry_run=yes", 400),
+            ("DELETE", "d?recursive=maybe", 400),
+            ("DELETE", "d?recursive=no", 409),
+        ):
+            self.assertEqual(self.ask(method, f"/files/{target}")[0], status, target)
+        self.assertEqual(self.read("/d/a"), b"old")
+        self.assertEqual(self.ask("DELETE", "/files/d?recursive=true")[0], 204)
+
+    def test_conditions_on_folders(self):
+        date = "Fri, 01 Jan 2100 00:00:00 GMT"
+        for method, target, header, status in (
+            ("PUT", "p/d/", ("if-match", "*"), 412),
+            ("PUT", "p/d/", ("if-none-match", "*"), 201),
+            ("PUT", "p/d/", ("if-none-match", "*"), 412),
+            ("PUT", "p/d/", ("if-match", "*"), 201),
+            ("GET", "p", ("if-match", '"x"'), 412),
+            ("GET", "p?archive=tar", ("if-match", '"x"'), 412),
+            ("GET", "p", ("if-none-match", "*"), 304),
+            ("GET", "p?archive=zip", ("if-none-match", "*"), 304),
+            ("GET", "p", ("if-modified-since", date), 200),
+            ("DELETE", "p?recursive=yes", ("if-unmodified-since", date), 400),
+            ("DELETE", "p?recursive=yes", ("if-match", '"x"'), 412),
+            ("DELETE", "p?recursive=yes", ("if-match", "*"), 204),
+        ):
+            found = self.ask(method, f"/files/{target}", headers=[header])[0]
+            self.assertEqual(found, status, (method, target, header))
+
+    def test_compressed_types(self):
+        """A compressed file is not served under the type of its contents."""
+        encoded = {"content_type": "text/plain", "metadata": {"s3:content-encoding": "gzip"}}
+        for name, attributes, kind in (
+            ("app.txt.gz", {}, "application/gzip"),
+            ("app.tgz", {}, "application/gzip"),
+            ("app.png.xz", {}, "application/x-xz"),
+            ("app.txt", encoded, "application/gzip"),
+            ("data:,x", {}, "application/octet-stream"),
+        ):
+            self.put(f"/{name}", b"x", **attributes)
+            headers = self.ask("HEAD", f"/files/{name}")[1]
+            self.assertEqual(headers["Content-Type"], kind, name)
+            self.assertTrue(headers["Content-Disposition"].startswith("attachment;"))
+
+    def test_name_in_header(self):
+        name = 'a";filename=%2F\\\r\n.exe'
+        self.put(f"/{name}", b"")
+        found = self.ask("HEAD", f"/files/{quote(name)}")[1]["Content-Disposition"]
+        self.assertEqual(tuple(found.split("; ")[1:]), named("a__filename=_2F___.exe", quote(name)))
 
 
 class Folders(FilesCase):

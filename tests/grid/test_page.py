@@ -315,6 +315,21 @@ class Views(PageCase):
             answer = self.ask("POST", "/page/restore", {"id": wrong}, cookie)
             self.assertEqual(answer.status, 400, wrong)
 
+    def test_unknown_options(self):
+        """An option that the page's API does not know is rejected, and nothing is changed."""
+        cookie, folder = self.log_in(), {"path": "/a"}
+        for target, body, headers in (
+            ("folder", {**folder, "parents": True}, []),
+            ("folder?dry_run=yes", folder, []),
+            ("folder", folder, [("if-match", "*")]),
+            ("share", {"path": "/", "seconds": 60, "upload": "yes"}, []),
+            ("drain", {"target": "chunk-1", "ask": 1}, []),
+        ):
+            answer = self.ask("POST", f"/page/{target}", body, [*cookie, *headers])
+            self.assertEqual(answer.status, 400, (target, body))
+        self.assertEqual(self.ask("GET", "/page/list/?limit=1", headers=cookie).status, 400)
+        self.assertEqual(self.read_json("/page/list/", cookie)["entries"], [])
+
 
 class Short(PageCase):
     heads = 3

@@ -78,6 +78,16 @@ class SharesCase(GridCase):
 
 
 class Reading(SharesCase):
+    def test_options(self):
+        """Tracking parameters are ignored, and a failed condition reveals no path of the grid."""
+        link = self.link("/home/ann/trip")
+        self.assertEqual(self.ask(f"{link}?utm_source=mail")[0], 200)
+        self.assertEqual(self.ask(f"{link}%3Cb%3E.html?archive=zip")[0], 400)
+        for target in ("", "?archive=tar", "%3Cb%3E.html"):
+            status, _, body = self.ask(link + target, headers=[("if-match", '"x"')])
+            self.assertEqual(status, 412)
+            self.assertNotIn(b"/home", body)
+
     def test_file(self) -> None:
         """It comes with its name, in parts too; the latest version, also after it was renamed."""
         link = self.link("/home/ann/secret")
@@ -289,6 +299,21 @@ class Adding(SharesCase):
             self.assertEqual(self.ask(link + UPLOADS, "PUT", b"x")[0], 400)
         who = [one.who for one in self.run_(self.history(f"{folder}/scan .tar.gz"))]
         self.assertEqual([one[:7] for one in who], ["@share-"])
+
+    def test_options(self):
+        """An upload is verified against its digest, and unsupported options are rejected."""
+        self.run_(self.client.mkdir("/in"))
+        link = self.link("/in", upload=True)
+        md5 = ("content-md5", "XUFAKrxLKna5cZ2REBfFkg==")  # of b"hello"
+        for target, header, status in (
+            ("a", md5, 400),
+            ("a", ("content-encoding", "gzip"), 415),
+            ("a", ("if-match", "*"), 400),
+            ("a?replace=yes", ("accept", "*/*"), 400),
+        ):
+            self.assertEqual(self.ask(link + target, "PUT", b"hallo", [header])[0], status, header)
+        self.assertEqual(self.ask(f"{link}a", "PUT", b"hello", [md5])[0], 201)
+        self.assertEqual([one.name for one in self.run_(self.client.list_page("/in"))[0]], ["a"])
 
     async def history(self, path: str) -> list[Change]:
         return [one async for one in self.operator.history(path)]

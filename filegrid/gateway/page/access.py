@@ -12,7 +12,7 @@ from dataclasses import asdict
 from filegrid.client.joining import invite, revoke
 from filegrid.errors import InvalidRequest
 from filegrid.gateway.page.sessions import Users
-from filegrid.gateway.page.spoken import asked, asked_texts, number_in, text_in, told
+from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import HOLDERS, Role
 from filegrid.net.authority import Authority
@@ -65,11 +65,11 @@ class Access:
 
     async def _share(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request)
+        found = await asked(request, "path", "seconds", "upload")
         made = await client.share(
             text_in(found, "path"),
             expires_seconds=number_in(found, "seconds"),
-            upload=found.get("upload") is True,
+            upload=flag_in(found, "upload"),
         )
         return told({"link": f"{self._gateway}{made.link}", "expires": made.expires})
 
@@ -81,8 +81,8 @@ class Access:
 
     async def _make_key(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request)
-        renew = found.get("renew") is True
+        found = await asked(request, "name", "renew")
+        renew = flag_in(found, "renew")
         made = await client.accounts.add_key(text_in(found, "name"), renew=renew)
         return told(made._asdict())
 
@@ -94,7 +94,7 @@ class Access:
 
     async def _invite(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request)
+        found = await asked(request, "role", "name", "seconds")
         role, name = text_in(found, "role"), text_in(found, "name")
         if role not in {one.value for one in HOLDERS}:
             raise InvalidRequest("there is no such role", role)

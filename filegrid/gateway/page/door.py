@@ -12,6 +12,7 @@ from dataclasses import replace
 
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, NotPermitted, Unavailable
+from filegrid.gateway import options
 from filegrid.gateway.files import TOP, Files
 from filegrid.gateway.glance import Glance
 from filegrid.gateway.latencies import Latencies
@@ -79,6 +80,13 @@ class Page:
         handler = self._asked.get((request.method, first))
         if handler is None or (rest and first not in _WITH_PATH):
             raise HttpError(404, "nothing is here; the page is at /, files are below /files/")
+        if first != "list":  # which reads its own parameters
+            options.parameters(request)
+        if request.method != "GET":
+            options.check_write(request.headers)
+            options.reject_conditions(
+                request.headers, *options.CONDITIONS, reason="conditions apply only to /files"
+            )
         return await handler(request)
 
     # Who it is

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import mimetypes
 from collections import Counter
 from collections.abc import Mapping
 from dataclasses import asdict
 from heapq import heappop, heappush
-from urllib.parse import parse_qs
 
 from filegrid.client.check import stored_manifest
 from filegrid.client.grants import Grant
-from filegrid.client.stat import Stat, Trashed
+from filegrid.client.stat import Trashed
+from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
+from filegrid.gateway.options import parameters
 from filegrid.gateway.page.spoken import asked, asked_texts, number_in, told
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.unfinished import Expiry
@@ -45,8 +45,8 @@ class Folders:
         """A page of a folder, and after which name the next one begins. ``after`` and ``from`` say
         where this one does."""
         client = await self._client_for(request)
-        said = parse_qs(request.query.decode("latin-1"))
-        after = said.get("after", [""])[0] or before(said.get("from", [""])[0])
+        said = parameters(request, "after", "from")
+        after = said.get("after") or before(said.get("from", ""))
         path = path_of(request.path.removeprefix(b"/page/list"))
         await self._expiry.look(client, f"{path.rstrip('/')}/")
         entries, following = await client.list_page(path, after)
@@ -111,7 +111,7 @@ class Folders:
     async def _restore(self, request: Request) -> Answer:
         """:return: where it is."""
         client = await self._client_for(request)
-        trash_id = number_in(await asked(request), "id")
+        trash_id = number_in(await asked(request, "id"), "id")
         return told({"path": (await client.restore(trash_id)).path})
 
 
@@ -128,8 +128,3 @@ def before(text: str) -> str:
 def holds_at(grant: Grant, path: str) -> bool:
     """Whether it is for this path, and not only for something below it."""
     return f"{path}/".startswith("/" if grant.path == "/" else f"{grant.path}/")
-
-
-def type_of(stat: Stat) -> str:
-    """As it was stored with, or as its name says; empty where neither does."""
-    return stat.content_type or mimetypes.guess_type(stat.name)[0] or ""

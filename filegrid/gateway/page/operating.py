@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from filegrid.gateway.files import ClientFor
-from filegrid.gateway.page.spoken import asked, asked_texts, text_in, told
+from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, text_in, told
 from filegrid.http.messages import Answer, Handler, Request
 
 
@@ -25,8 +25,8 @@ class Operating:
     async def _drain(self, request: Request) -> Answer:
         """``undo`` ends it, and ``ask`` only says what it would do."""
         client = await self._client_for(request)
-        found = await asked(request)
-        undo, dry_run = found.get("undo") is True, found.get("ask") is True
+        found = await asked(request, "target", "undo", "ask")
+        undo, dry_run = flag_in(found, "undo"), flag_in(found, "ask")
         servers = await client.drain(text_in(found, "target"), undo=undo, dry_run=dry_run)
         return told({"servers": servers})
 

@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.files import ClientFor, with_parents
-from filegrid.gateway.page.spoken import asked, number_in, text_in, told
+from filegrid.gateway.page.spoken import asked, flag_in, number_in, text_in, told
 from filegrid.gateway.s3.places import at_depth, depths
 from filegrid.gateway.unfinished import begin_upload
 from filegrid.http.messages import Answer, Handler, HttpError, Request
@@ -28,6 +28,8 @@ LEAST_PIECE_BYTES = 32 * 1024 * 1024
 
 MAX_PIECES = 10_000
 """That can be joined at once."""
+
+_KEYS = ("path", "size", "changed", "type", "replaces")
 
 
 class Pieces:
@@ -43,7 +45,7 @@ class Pieces:
     async def _begin(self, request: Request) -> Answer:
         """In which folder the pieces go, how long they are, and which are there already."""
         client = await self._client_for(request)
-        upload = await _upload_in(client, await asked(request))
+        upload = await _upload_in(client, await asked(request, *_KEYS))
         folder = await upload.find(client)
         if folder is None:
             make = partial(client.mkdir, parents=True)
@@ -54,7 +56,7 @@ class Pieces:
     async def _end(self, request: Request) -> Answer:
         """Make the file of its pieces. It may be asked for again where the answer was lost."""
         client = await self._client_for(request)
-        found = await asked(request)
+        found = await asked(request, *_KEYS)
         upload = await _upload_in(client, found)
         folder = await upload.find(client)
         if folder is None:
@@ -68,7 +70,7 @@ class Pieces:
             client.join,
             pieces,
             upload.path,
-            overwrite=found.get("replaces") is True,
+            overwrite=flag_in(found, "replaces"),
             content_type=text_in(found, "type"),
         )
         await with_parents(client, upload.path, join)

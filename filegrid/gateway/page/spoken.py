@@ -6,6 +6,7 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from filegrid.gateway.options import verified_body
 from filegrid.http.messages import Answer, HttpError, Request, read_whole
 
 MAX_ASKED_BYTES = 64 * 1024
@@ -22,21 +23,37 @@ def told(document: Mapping[str, Any]) -> Answer:
     return Answer(headers=headers, body=json.dumps(document).encode())
 
 
-async def asked(request: Request) -> dict[str, Any]:
-    """:raises HttpError: 400 where the body is no JSON object."""
+async def asked(request: Request, *names: str) -> dict[str, Any]:
+    """Read the JSON object in the body.
+
+    :raises HttpError: 400 if the body is something else, or has a key that is not in `names`.
+    """
     try:
-        found = json.loads(await read_whole(request.body, MAX_ASKED_BYTES))
+        found = json.loads(await read_whole(verified_body(request), MAX_ASKED_BYTES))
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
         raise HttpError(400, "the body is a JSON object")
+    if unknown := found.keys() - names:
+        raise HttpError(400, f"unknown key {min(unknown)[:60]!r}; use {', '.join(names)}")
     return found
 
 
 async def asked_texts(request: Request, *names: str) -> Sequence[str]:
     """:raises HttpError: 400 where the body does not have them all."""
-    found = await asked(request)
+    found = await asked(request, *names)
     return [text_in(found, name) for name in names]
+
+
+def flag_in(found: Mapping[str, Any], name: str) -> bool:
+    """Return an optional boolean, which is false by default.
+
+    :raises HttpError: 400 if the value has another type.
+    """
+    flag = found.get(name, False)
+    if not isinstance(flag, bool):
+        raise HttpError(400, f"{name} must be true or false")
+    return flag
 
 
 def text_in(found: Mapping[str, Any], name: str) -> str:
