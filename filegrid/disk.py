@@ -27,6 +27,10 @@ MIN_INODES = 64
 """With fewer a file system takes no more files of ours: logs, fences and removals need some, too,
 as they need bytes (R22)."""
 
+# Python builds for an old C library, such as conda-forge's, lack the flags of preadv2 and pwritev2.
+_RWF_DSYNC: int | None = getattr(os, "RWF_DSYNC", None)
+_RWF_NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None)
+
 _SYNC_FILE_RANGE_WRITE = 2  # from <fcntl.h>: start writing out dirty pages, wait for nothing
 
 
@@ -86,13 +90,15 @@ class RealFile:
         pwrite_all(self._fd, pieces, offset)
 
     def pwrite_synced(self, pieces: Sequence[Bytes], offset: int) -> None:
-        try:
-            pwrite_all(self._fd, pieces, offset, os.RWF_DSYNC)
-        except OSError as error:
-            if error.errno != errno.EOPNOTSUPP:
-                raise
-            self.pwrite(pieces, offset)  # this system has no such call
-            self.datasync()
+        if _RWF_DSYNC is not None:
+            try:
+                pwrite_all(self._fd, pieces, offset, _RWF_DSYNC)
+                return
+            except OSError as error:
+                if error.errno not in (errno.EOPNOTSUPP, errno.ENOSYS):  # a kernel without the flag
+                    raise
+        self.pwrite(pieces, offset)
+        self.datasync()
 
     def pread(self, length: int, offset: int) -> bytes:
         data = os.pread(self._fd, length, offset)
@@ -106,9 +112,11 @@ class RealFile:
         return b"".join(pieces)
 
     def pread_cached(self, length: int, offset: int) -> Bytes | None:
+        if _RWF_NOWAIT is None:
+            return None
         data = bytearray(length)
         try:
-            count = os.preadv(self._fd, [data], offset, os.RWF_NOWAIT)
+            count = os.preadv(self._fd, [data], offset, _RWF_NOWAIT)
         except OSError:  # it would wait, or this file system cannot tell
             return None
         return data if count == length else None

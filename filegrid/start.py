@@ -33,6 +33,7 @@ from filegrid import service_log
 from filegrid.descriptors import raise_limit
 from filegrid.errors import GridError, Unavailable, one_line
 from filegrid.model import Address
+from filegrid.requirements import check_system
 
 _log = Logger()
 
@@ -50,6 +51,7 @@ def maker(module: str, command: str) -> Callable[[Any], IService]:
     def make(options: Any) -> IService:
         raise_limit()
         try:
+            check_system()
             service: IService = namedAny(module).make_service(options)
         except (GridError, OSError) as error:
             raise SystemExit(_line(command, error)) from None

@@ -70,7 +70,8 @@ ALLOWED: dict[str, set[str]] = {
     | {"page", "text_file"},
     "pid_file": set(),
     "service_log": {"errors", "trace", "twisted"},
-    "start": {"", "descriptors", "errors", "model", "service_log", "twisted"},
+    "requirements": {"errors"},
+    "start": {"", "descriptors", "errors", "model", "requirements", "service_log", "twisted"},
     "options": {"config", "errors", "pid_file", "twisted"},
     "monitor": _WORDS | {"", "config", "http", "monitoring", "net", "runtime", "twisted"},
     "node": _WORDS | {"config", "known_heads", "monitor", "net", "runtime", "start", "twisted"},
@@ -83,7 +84,7 @@ ALLOWED: dict[str, set[str]] = {
     | {"backup", "datafolder", "head/log", "head/servers", "head/state", "head/worker"},
     "head": _NODE
     | {"head/healing", "head/log", "head/recovery", "head/servers", "head/state", "keys"}
-    | {"head/worker"},
+    | {"head/worker", "requirements"},
     "chunk": _NODE | {"hashing", "page"},
     "health": _NODE,
     "client": _RIM

@@ -14,7 +14,9 @@ from filegrid.runtime import Bytes
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2
 """Of fallocate(2), which Python does not have."""
 
-_libc = ctypes.CDLL(None)
+_MFD_CLOEXEC = 1
+
+_libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Scratch:
@@ -27,7 +29,7 @@ class Scratch:
             if has_folder():
                 self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
             else:
-                self._file = open(os.memfd_create("filegrid"), "r+b", buffering=0)  # noqa: SIM115
+                self._file = open(_memory_file(), "r+b", buffering=0)  # noqa: SIM115
         except OSError as error:
             raise _failed(error) from error
 
@@ -76,6 +78,16 @@ class ScratchPayload:
 
     def release(self) -> None:
         self.is_over = True
+
+
+def _memory_file() -> int:
+    """Call memfd_create(2), which conda-forge's Python builds do not expose."""
+    if not hasattr(_libc, "memfd_create"):  # glibc before 2.27
+        raise OSError(errno.EROFS, "no temporary folder is writable")
+    fd: int = _libc.memfd_create(b"filegrid", _MFD_CLOEXEC)
+    if fd < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return fd
 
 
 def _failed(error: OSError) -> NoSpace | DiskFailed:
