@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 import signal
 import socket
 import ssl
@@ -98,15 +97,65 @@ def _paths(current: str, grid: str, listed: Listed) -> list[str]:
     return [f"{folder}/{name}" for name in names if name.isprintable()]
 
 
-def split(line: str) -> list[str]:
-    """A line of a shell that may end within quotes."""
-    end = "\0"  # so that there is a last word also behind a space
-    for rest in ("", "'", '"'):
-        try:
-            return [word.removesuffix(end) for word in shlex.split(line + end + rest)]
-        except ValueError:
+def split(line: str) -> tuple[list[str], str]:
+    """Split a shell line that may end within quotes.
+
+    :returns: the unquoted words, the last of which may be empty, and the quote that is still open.
+    """
+    words, quote, in_word = [""], "", False
+    letters = iter(line)
+    for letter in letters:
+        if letter in " \t\n" and not quote:
+            words += [""] * in_word
+            in_word = False
             continue
-    return []
+        in_word = True
+        if letter == "\\" and quote != "'":
+            escaped = next(letters, "")
+            words[-1] += escaped if not quote or escaped in '\\"$`' else letter + escaped
+        elif letter == quote:
+            quote = ""
+        elif letter in "'\"" and not quote:
+            quote = letter
+        else:
+            words[-1] += letter
+    return words, quote
+
+
+def for_bash(found: Iterable[str], line: str, replaced: str) -> list[str]:
+    """Turn candidates into the exact text that bash inserts, so that it expands nothing in them.
+
+    :param replaced: the end of `line` that readline replaces. It starts after an open quote, or
+        after a word break such as ":".
+    """
+    if not line.endswith(replaced):
+        return []
+    words, quote = split(line.removesuffix(replaced))
+    return [_quoted(one[len(words[-1]) :], quote) for one in found]
+
+
+def _quoted(text: str, quote: str) -> str:
+    if not quote:
+        return re.sub(r"[^\w/.:+\-\x80-\U0010ffff]", r"\\\g<0>", text)
+    # Step out of the quotes for each special character: "!" cannot be escaped within them.
+    special = "'" if quote == "'" else r'["\\$`!]'
+    text = re.sub(special, rf"{quote}\\\g<0>{quote}", text)
+    # Readline takes a quote at either end for the one that opens or closes the word.
+    return quote * text.startswith(quote) + text + quote * text.endswith(quote)
+
+
+def local_paths(current: str) -> list[str]:
+    """Paths on this machine that start with `current`; folders end with a slash."""
+    folder, slash, start = current.rpartition("/")
+    try:
+        with os.scandir(folder + slash or ".") as entries:
+            return [
+                folder + slash + one.name + "/" * one.is_dir()
+                for one in entries
+                if one.name.startswith(start) and one.name.isprintable()
+            ]
+    except OSError:
+        return []
 
 
 # The protocol, as far as one question needs it: protos/ has the numbers, and a test compares them.
@@ -294,21 +343,30 @@ def names(listing: bytes) -> Iterator[str]:
 
 
 def main() -> None:
-    """`python complete.py LINE [BREAKS]`
+    """`python complete.py LINE [bash REPLACED]`: print the candidates for the end of LINE.
 
-    :param BREAKS: letters at which the shell begins a new word, as bash does behind a colon.
+    Zsh and fish quote candidates themselves. For bash, see :func:`for_bash`.
     """
     import json
 
     signal.setitimer(signal.ITIMER_REAL, PATIENCE_SECONDS)  # whose signal ends us
-    words = split(sys.argv[1])
+    line, *more = sys.argv[1:]
+    words, _ = split(line)
     if len(words) < 2:
         return
     with open(os.path.join(os.path.dirname(__file__), "commands.json")) as file:
         commands = json.load(file)
     is_local, found = complete(words, commands, list_grid)
-    skip = max((words[-1].rfind(letter) + 1 for letter in "".join(sys.argv[2:])), default=0)
-    sys.stdout.write("\n".join([FILES if is_local else "", *(one[skip:] for one in found), ""]))
+    if len(more) == 2:
+        if found and is_local:
+            found += local_paths(words[-1])
+        found = for_bash(found, line, more[1])
+    elif more:
+        # A bash function that was saved from release 0.2.0 passes its word breaks, and inserts $
+        # and backticks unquoted.
+        skip = max((words[-1].rfind(letter) + 1 for letter in more[0]), default=0)
+        found = [one[skip:] for one in found if not re.search("[$`]", one)]
+    sys.stdout.write("\n".join([FILES if is_local else "", *found, ""]))
 
 
 if __name__ == "__main__":

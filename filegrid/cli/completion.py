@@ -13,16 +13,19 @@ from filegrid.cli import complete
 from filegrid.cli.grid import Place, grid_paths
 from filegrid.cli.program import one_file
 
+# Bash leaves $ and backticks unquoted in names that are not local files, so the script quotes all
+# candidates itself. Without candidates, "default" lets readline complete and quote local files.
 _BASH = """\
 _filegrid() {
     local -a found
-    local colon=
-    [[ $COMP_WORDBREAKS == *:* ]] && colon=:
-    mapfile -t found < <(%s "${COMP_LINE:0:COMP_POINT}" "$colon" 2>/dev/null)
+    mapfile -t found < <(%s "${COMP_LINE:0:COMP_POINT}" bash "$2" 2>/dev/null)
     COMPREPLY=("${found[@]:1}")
-    [[ ${found[0]} == files ]] && mapfile -t -O ${#COMPREPLY[@]} COMPREPLY < <(compgen -f -- "$2")
-    compopt -o filenames 2>/dev/null
-    [[ ${#COMPREPLY[@]} == 1 && ${COMPREPLY[0]} == */ ]] && compopt -o nospace 2>/dev/null
+    if (( ${#COMPREPLY[@]} )); then
+        compopt -o filenames -o noquote 2>/dev/null
+        [[ ${#COMPREPLY[@]} == 1 && ${COMPREPLY[0]} == */ ]] && compopt -o nospace 2>/dev/null
+    elif [[ ${found[0]} == files ]]; then
+        compopt -o default 2>/dev/null
+    fi
     return 0
 }
 complete -F _filegrid filegrid
@@ -32,7 +35,7 @@ _ZSH = """\
 #compdef filegrid
 _filegrid() {
     local -a found folders others
-    found=("${(@f)$(%s "${(j: :)words[1,CURRENT-1]} $PREFIX" 2>/dev/null)}")
+    found=("${(@f)$(%s "${(j: :)words[1,CURRENT-1]} $QIPREFIX$PREFIX" 2>/dev/null)}")
     folders=(${(M)found[2,-1]:#*/})
     others=(${found[2,-1]:#*/})
     (( $#folders )) && compadd -S '' -- $folders
@@ -69,6 +72,8 @@ def completion(shell: str) -> None:
     file = one_file()
     script = [file, "complete"] if file else [sys.executable, flags, complete.__file__]
     command = shlex.join(script)
+    if shell == "fish":
+        command = command.replace("\\", "\\\\")  # an escape even within single quotes
     click.echo(_SHELLS[shell].replace("%s", command), nl=False)
 
 

@@ -66,7 +66,7 @@ class Messages(SynchronousTestCase):
 
 class Complete(SynchronousTestCase):
     def found(self, line: str) -> tuple[bool, list[str]]:
-        return complete.complete(split(line), COMMANDS, listed)
+        return complete.complete(split(line)[0], COMMANDS, listed)
 
     def test_words(self) -> None:
         """Commands, those below others, options and their values."""
