@@ -101,7 +101,7 @@ def serve(
         mount_point,
         raw_fi=True,
         foreground=True,
-        fsname=name,
+        fsname=_option_value(name),
         subtype="filegrid",
         use_ino=True,
         default_permissions=True,
@@ -112,6 +112,11 @@ def serve(
         entry_timeout=CACHE_SECONDS,
         **threads,
     )
+
+
+def _option_value(text: str) -> str:
+    """Escape text for libfuse's comma-separated list of mount options."""
+    return text.replace("\\", "\\\\").replace(",", "\\,")
 
 
 class Operations:

@@ -7,6 +7,7 @@ import os
 import re
 import subprocess
 from pathlib import Path
+from shlex import quote
 
 from filegrid.errors import AlreadyExists, GridError, InvalidRequest, NoSuchPath, NotAFolder
 
@@ -29,7 +30,7 @@ def prepare(folder: Path) -> Path:
     place = folder.absolute()  # not resolve(): it would look at a mount that is dead
     if str(place) in mounted():
         if _is_served(place):
-            advice = f"filegrid umount {folder}"
+            advice = f"filegrid umount {quote(str(folder))}"
             raise AlreadyExists("a grid is mounted there already", str(folder), advice=advice)
         _unmount(place, lazily=True)
     place = place.resolve()
@@ -74,7 +75,9 @@ def unmount(folder: Path) -> bool:
 
 def mounted() -> list[str]:
     """The folders on which grids are mounted."""
-    lines = [line.split(" ") for line in Path("/proc/self/mounts").read_text().splitlines()]
+    # As bytes: a path need not be UTF-8, and str.splitlines also splits at form feeds and the like.
+    table = Path("/proc/self/mounts").read_bytes()
+    lines = [os.fsdecode(line).split(" ") for line in table.split(b"\n") if line]
     return [_plain(line[1]) for line in lines if line[2] == KIND]
 
 

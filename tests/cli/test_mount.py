@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.cli import mount
 from filegrid.errors import GridError
-from filegrid.mount import binding
+from filegrid.mount import binding, mount_point
 
 
 class Ends(SynchronousTestCase):
@@ -42,3 +42,19 @@ class Ends(SynchronousTestCase):
         with self.assertRaises(GridError) as caught:
             self.end_by(RuntimeError("can't start new thread"))
         self.assertIn("can't start new thread", str(caught.exception))
+
+
+class Names(SynchronousTestCase):
+    def test_path_is_no_option(self) -> None:
+        """libfuse splits its options at commas, unless a backslash escapes them."""
+        calls = MagicMock()
+        self.patch(binding, "_Calls", calls)
+        options = {"for_all": False, "read_only": False, "ready": MagicMock()}
+        binding.serve(MagicMock(), MagicMock(), "/mnt", name=r"filegrid:/x\,ro", **options)
+        self.assertEqual(calls.call_args.kwargs["fsname"], r"filegrid:/x\\\,ro")
+
+    def test_mount_table(self) -> None:
+        """The kernel escapes only spaces, tabs, newlines and backslashes in its table of mounts."""
+        table = b"other /\xff ext4 rw 0 0\nfilegrid:/a\x0cb\rc /mnt/a\\040b fuse.filegrid rw 0 0\n"
+        self.patch(Path, "read_bytes", lambda _: table)
+        self.assertEqual(mount_point.mounted(), ["/mnt/a b"])
