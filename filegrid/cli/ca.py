@@ -8,6 +8,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable
 from pathlib import Path
+from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -75,7 +76,7 @@ def issue(
     authority = _load(home)
     file = out or certificate_file(home, name)
     if file.exists():
-        advice = f"renew it with: filegrid ca renew {file}, or choose another place with --out"
+        advice = f"choose another place with --out, or run: filegrid ca renew {quote(str(file))}"
         raise AlreadyExists("holds a certificate already", str(file), advice=advice)
     authority.issue(Role(role), name, days=days, hosts=hosts).write(file)
     click.echo(f"{role} {name}: {file} (its holder needs {authority.certificate_file} as well)")

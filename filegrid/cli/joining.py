@@ -87,7 +87,8 @@ def join(
         return
     click.echo(f"{enrolled.role} {enrolled.name} belongs to grid {invitation.grid_id}")
     if joined.unit_file is not None:
-        click.echo(f"Start it with this machine: systemctl enable --now {joined.unit_file}")
+        unit = shlex.quote(str(joined.unit_file))
+        click.echo(f"Start it with this machine: systemctl enable --now {unit}")
         click.echo("or by hand:")
     click.echo(shlex.join(command))
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from importlib.resources import files
@@ -50,18 +51,37 @@ def filled(role: str, values: Mapping[str, Toml]) -> str:
 
 def unit(config: Path, user: str) -> str:
     """A systemd unit for the service with these settings, in a folder of its own."""
-    folder, file = (str(one).replace("%", "%%") for one in (config.parent, config))
-    _, _, text = _read("systemd").partition("[Unit]\n")
-    for sample, ours in (
-        ("StateDirectory=filegrid\n", ""),
-        ("/var/lib/filegrid", folder),
-        ("/etc/filegrid/%p.toml", f'"{file}"'),
-        ("User=filegrid", f"User={user}"),
-    ):
-        assert sample in text, sample
-        text = text.replace(sample, ours)
-    return f"[Unit]\n{text}"
+    folder = str(config.parent).replace("%", "%%")
+    if not folder.isprintable() or folder.endswith((" ", "\\")):
+        folder = "/"  # WorkingDirectory= has no quoting, and a service does not depend on it
+    ours = {
+        "StateDirectory=filegrid\n": "",
+        "/var/lib/filegrid": folder,
+        "/etc/filegrid/%p.toml": _unit_word(str(config).replace("$", "$$")),
+        "User=filegrid": f"User={user}",
+        _TWISTD: _twistd_command(),
+    }
+    _, _, text = _SAMPLES["systemd"].read_text(encoding="utf-8").partition("[Unit]\n")
+    assert all(sample in text for sample in ours)
+    return "[Unit]\n" + re.sub("|".join(map(re.escape, ours)), lambda found: ours[found[0]], text)
+
+
+def _unit_word(text: str) -> str:
+    """Quote one word of a command line in a unit, as systemd.syntax(7) describes it."""
+    if re.fullmatch(r"[\w/.-]+", text):
+        return text
+    letters = (
+        letter
+        if letter.isprintable() and letter not in '"\\'
+        else "".join(f"\\x{byte:02x}" for byte in os.fsencode(letter))
+        for letter in text.replace("%", "%%")
+    )
+    return f'"{"".join(letters)}"'
+
+
+def _twistd_command() -> str:
+    return " ".join(map(_unit_word, twistd()))
 
 
 def _read(what: str) -> str:
-    return _SAMPLES[what].read_text(encoding="utf-8").replace(_TWISTD, " ".join(twistd()))
+    return _SAMPLES[what].read_text(encoding="utf-8").replace(_TWISTD, _twistd_command())

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timezone
 from pathlib import Path
+from shlex import quote
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -185,7 +186,7 @@ class Credentials:
             self._refuse_expired(
                 one,
                 self.certificate_file,
-                f"renew it with: filegrid ca renew {self.certificate_file} --home DIR",
+                f"renew it with: filegrid ca renew {quote(str(self.certificate_file))} --home DIR",
             )
         identity = identity_of(certificate)
         if identity.grid_id != grid_of(authority):

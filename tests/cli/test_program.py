@@ -33,3 +33,27 @@ class OneFile(SynchronousTestCase):
             self.assertIn(
                 f"{FILE} complete ", CliRunner().invoke(cli, ["completion", "bash"]).output
             )
+
+
+class Quoting(SynchronousTestCase):
+    """Paths in a generated unit stay paths."""
+
+    def settings(self, folder: str) -> dict[str, str]:
+        lines = unit(Path(folder, "head.toml"), "ada").split("\n")
+        return dict(line.split("=", 1) for line in lines if "=" in line)
+
+    def test_special_characters(self) -> None:
+        with patch.object(sys, "executable", "/my tools/100%/python"):
+            found = self.settings('/srv/a "b" $HOME %h\\c/User=filegrid')
+        self.assertEqual(
+            found["ExecStart"],
+            '"/my tools/100%%/twistd" -n --pidfile= %p --config'
+            r' "/srv/a \x22b\x22 $$HOME %%h\x5cc/User=filegrid/head.toml"',
+        )
+        self.assertEqual(found["WorkingDirectory"], '/srv/a "b" $HOME %%h\\c/User=filegrid')
+
+    def test_no_new_directive(self) -> None:
+        for folder in ("/srv/x\nExecStartPre=/bin/false", "/srv/x\\", "/srv/x "):
+            found = self.settings(folder)
+            self.assertEqual(found.keys(), self.settings("/srv").keys())
+            self.assertEqual(found["WorkingDirectory"], "/")

@@ -15,6 +15,7 @@ import sqlite3
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+from shlex import quote
 from typing import NamedTuple
 
 from filegrid.errors import NoSpace
@@ -195,7 +196,7 @@ class Policies:
         raise NoSpace(
             f"the quota of {limit} {unit} does not allow {used + more}",
             path,
-            advice=f"remove something there, or raise it with 'filegrid quota set {path}'",
+            advice=f"remove something there, or raise it with: filegrid quota set {quote(path)}",
         )
 
     # Changing
