@@ -76,6 +76,7 @@ def status_document(status: wire.Status) -> dict[str, Any]:
             ],
             "in_one_rack": status.chunks.in_one_rack,
         },
+        "replication": status.replication or None,
         "files": status.files,
         "bytes": status.bytes,
         "warnings": list(status.warnings),

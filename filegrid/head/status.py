@@ -96,6 +96,7 @@ class StatusReport:
             upgrade=self._upgrade.status(),
             rights=wire.RightsStatus(grants=self._namespace.grants()),
             takes_writes=self._takes_writes(),
+            replication=self._grid.replication,
             wall_ms=round(self._runtime.wall_seconds() * 1000),
         )
 

@@ -169,6 +169,7 @@ class Page(RealGrid):
 
         browser.click("nav a[href='#grid']")
         browser.wait_for("document.querySelectorAll('#racks li[data-state=green]').length == 2")
+        browser.wait_for_text("free for files with 2 replicas")
         self.check_access(browser)
         self.node("kill", "chunk-1")
         browser.wait_for("document.querySelector('#racks li[data-state=red]')", seconds=5)
@@ -199,7 +200,27 @@ class Page(RealGrid):
         self.check_access(browser)
         self.assertEqual(self.filegrid("ls", "/"), "papers\n")
         self.assertEqual(browser.run(TWO_QUESTIONS), [True, False])  # each has its own answer
+        self.check_restore_replaced(browser)
         self.check_long_folder(browser)
+
+    def check_restore_replaced(self, browser: Browser) -> None:
+        """A replaced file is restored beside the current one, or in its place."""
+        put = "await fetch('/page/files/a.txt', {method: 'PUT', body: arguments[0]})"
+        get = "return (await fetch(`/page/files/${arguments[0]}`)).text()"
+        for version in ("first", "second", "third"):
+            browser.run(put, version)
+        browser.click("nav a[href='#trash']")
+        for choice, name, version in (
+            ("replace", "a.txt", "second"),
+            ("both", "a (restored).txt", "third"),
+        ):
+            browser.wait_for_text("/a.txt")
+            browser.click("#trashed button")
+            browser.click(f"option[value={choice}]")
+            self.check_access(browser)
+            browser.click("#dialog-yes")
+            browser.wait_for_text(f"/{name} is there again")
+            self.assertEqual(browser.run(get, name), version)
 
     def check_long_folder(self, browser: Browser) -> None:
         """One of 100,000 files is there at once, and costs no more than what is in sight."""

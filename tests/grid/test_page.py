@@ -238,6 +238,21 @@ class Views(PageCase):
         self.assertEqual(answer.body, b'{"path": "/a"}')
         self.assertEqual(self.ask("POST", "/page/restore", {"id": first["id"]}, cookie).status, 404)
 
+    def test_restore_replaced(self):
+        """A replaced file is restored to another path, and can then take its old place."""
+        cookie = self.log_in()
+        self.put("/a", b"old")
+        self.put("/a", b"new", overwrite=True)
+        old = {"id": self.read_json("/page/trash", cookie)["entries"][0]["id"]}
+        self.assertEqual(self.ask("POST", "/page/restore", old, cookie).status, 409)
+        self.ask("POST", "/page/restore", {**old, "target": "/b"}, cookie)
+        self.assertEqual((self.read("/a"), self.read("/b")), (b"new", b"old"))
+        back = {"source": "/b", "target": "/a"}
+        self.assertEqual(self.ask("POST", "/page/rename", back, cookie).status, 409)
+        self.ask("POST", "/page/rename", {**back, "replaces": True}, cookie)
+        self.assertEqual(self.read("/a"), b"old")
+        self.assertEqual(len(self.read_json("/page/trash", cookie)["entries"]), 1)
+
     def test_rights(self) -> None:
         """It is told what its user may do, and nothing of others; the grid decides."""
         cookie = self.log_in()
@@ -477,6 +492,10 @@ class Live(PageCase):
         told = self.run_(self.hear(streams[0], "state"))
         states = {one["name"]: one["state"] for one in told["status"]["chunk_servers"]}
         self.assertIn(states["chunk-1"], ("suspect", "dead"))
+        live = [one for one in told["status"]["chunk_servers"] if one["state"] == "live"]
+        free = told["status"]["free"]
+        self.assertEqual(free["replicas"], 3)
+        self.assertTrue(0 < 3 * free["bytes"] <= sum(one["free_bytes"] for one in live))
         events = self.run_(self.hear(streams[0], "events"))
         self.assertIn("joined", {one["kind"] for one in events})
 

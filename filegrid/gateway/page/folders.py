@@ -13,7 +13,7 @@ from filegrid.client.stat import Trashed
 from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
 from filegrid.gateway.options import parameters
-from filegrid.gateway.page.spoken import asked, asked_texts, number_in, told
+from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.unfinished import Expiry
 from filegrid.http.messages import Answer, Handler, Request
@@ -95,8 +95,9 @@ class Folders:
 
     async def _rename(self, request: Request) -> Answer:
         client = await self._client_for(request)
-        source, target = await asked_texts(request, "source", "target")
-        await client.rename(source, target)
+        found = await asked(request, "source", "target", "replaces")
+        source, target = text_in(found, "source"), text_in(found, "target")
+        await client.rename(source, target, overwrite=flag_in(found, "replaces"))
         return Answer(status=204)
 
     async def _list_trash(self, request: Request) -> Answer:
@@ -109,10 +110,11 @@ class Folders:
         return told({"entries": [asdict(one) for _, _, one in sorted(latest, reverse=True)]})
 
     async def _restore(self, request: Request) -> Answer:
-        """:return: where it is."""
+        """Restore a trash entry to `target`, or to its old path, and answer with the path."""
         client = await self._client_for(request)
-        trash_id = number_in(await asked(request, "id"), "id")
-        return told({"path": (await client.restore(trash_id)).path})
+        found = await asked(request, "id", "target")
+        target = text_in(found, "target") if "target" in found else ""
+        return told({"path": (await client.restore(number_in(found, "id"), target)).path})
 
 
 def before(text: str) -> str:

@@ -19,6 +19,7 @@ from filegrid.errors import GridError
 from filegrid.gateway.glance import ASK_SECONDS, Glance
 from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.page.curves import Point, buckets, point, slowest
+from filegrid.gateway.page.free_space import free_space
 from filegrid.http.messages import HttpError
 from filegrid.net.tasks import Loop, Tasks
 
@@ -176,7 +177,8 @@ def _shown(status: dict[str, Any] | None) -> dict[str, Any] | None:
     if status is None:
         return None
     servers = [{key: one[key] for key in _SHOWN_OF_SERVERS} for one in status["chunk_servers"]]
-    return {**{key: status[key] for key in _SHOWN}, "chunk_servers": servers}
+    shown = {key: status[key] for key in _SHOWN}
+    return {**shown, "chunk_servers": servers, "free": free_space(status)}
 
 
 def _frame(kind: str, document: object) -> bytes:

@@ -1401,6 +1401,7 @@ class Status(_message.Message):
     REMOVED_FIELD_NUMBER: _builtins.int
     RIGHTS_FIELD_NUMBER: _builtins.int
     TAKES_WRITES_FIELD_NUMBER: _builtins.int
+    REPLICATION_FIELD_NUMBER: _builtins.int
     WALL_MS_FIELD_NUMBER: _builtins.int
     grid_id: _builtins.str
     epoch: _builtins.int
@@ -1411,6 +1412,8 @@ class Status(_message.Message):
     """green, yellow, red; unknown: not all is known yet"""
     takes_writes: _builtins.bool
     """of a leader alone"""
+    replication: _builtins.int
+    """the grid's default; 0 if the head does not report it"""
     wall_ms: _builtins.int
     """of a leader alone: what time it is for it"""
     @_builtins.property
@@ -1469,11 +1472,12 @@ class Status(_message.Message):
         removed: Global___Removed | None = ...,
         rights: Global___RightsStatus | None = ...,
         takes_writes: _builtins.bool | None = ...,
+        replication: _builtins.int = ...,
         wall_ms: _builtins.int = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_takes_writes", b"_takes_writes", "backups", b"backups", "chunks", b"chunks", "removed", b"removed", "rights", b"rights", "takes_writes", b"takes_writes", "upgrade", b"upgrade"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_takes_writes", b"_takes_writes", "backups", b"backups", "because", b"because", "bytes", b"bytes", "chunk_servers", b"chunk_servers", "chunks", b"chunks", "condition", b"condition", "epoch", b"epoch", "files", b"files", "grid_id", b"grid_id", "heads", b"heads", "health", b"health", "leader", b"leader", "removed", b"removed", "rights", b"rights", "takes_writes", b"takes_writes", "upgrade", b"upgrade", "verdicts", b"verdicts", "wall_ms", b"wall_ms", "warnings", b"warnings", "work", b"work"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_takes_writes", b"_takes_writes", "backups", b"backups", "because", b"because", "bytes", b"bytes", "chunk_servers", b"chunk_servers", "chunks", b"chunks", "condition", b"condition", "epoch", b"epoch", "files", b"files", "grid_id", b"grid_id", "heads", b"heads", "health", b"health", "leader", b"leader", "removed", b"removed", "replication", b"replication", "rights", b"rights", "takes_writes", b"takes_writes", "upgrade", b"upgrade", "verdicts", b"verdicts", "wall_ms", b"wall_ms", "warnings", b"warnings", "work", b"work"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__takes_writes: _TypeAlias = _typing.Literal["takes_writes"]  # noqa: Y015
     _WhichOneofArgType__takes_writes: _TypeAlias = _typing.Literal["_takes_writes", b"_takes_writes"]  # noqa: Y015

@@ -46,10 +46,9 @@ function showStatus(status) {
   find("work").replaceChildren(...status.work.map(workLine));
   find("heads").replaceChildren(...[...status.heads, ...status.health].map((one) => node(one.name, one.role)));
   if (!status.chunk_servers.length) return;  // nobody knows them while no head leads
-  const free = total(status.chunk_servers, "free_bytes");
-  const capacity = total(status.chunk_servers, "capacity_bytes");
+  const { bytes: free, replicas } = status.free;
   const sums = [
-    [bytes(free), `free of ${bytes(capacity)}`],
+    [bytes(free), replicas ? `free for files with ${several(replicas, "replica")}` : "free on disks, before replication"],
     [status.files.toLocaleString(), `files, ${bytes(status.bytes)}`],
     [status.chunks.healthy.toLocaleString(), `of ${several(status.chunks.total, "chunk")} with all replicas`],
   ];
@@ -59,10 +58,6 @@ function showStatus(status) {
   find("racks").replaceChildren(...racks.map((rack) => make("section", { className: "card" },
     make("h3", {}, rack || "No rack"),
     make("ul", {}, ...status.chunk_servers.filter((one) => one.rack === rack).map(server)))));
-}
-
-function total(servers, key) {
-  return servers.reduce((sum, one) => sum + one[key], 0);
 }
 
 function workLine(work) {
