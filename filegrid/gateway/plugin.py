@@ -43,4 +43,4 @@ def _open(opening: Opening) -> Gateway:
 
     node = settings.node
     client = GridClient(opening.runtime, opening.identity, node.heads, rack=node.rack)
-    return Gateway(client, open_door)
+    return Gateway(client, open_door, credentials.hosts)

@@ -6,7 +6,7 @@ It has no state but its connections: run as many as you like. One port serves bo
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import replace
 from typing import Protocol
 
@@ -64,9 +64,12 @@ class Gateway:
     """:class:`filegrid.node.Node`.
 
     :param client: with a gateway's certificate; closed when the gateway stops.
+    :param hosts: the host names in that certificate.
     """
 
-    def __init__(self, client: GridClient, open_door: OpenDoor) -> None:
+    def __init__(
+        self, client: GridClient, open_door: OpenDoor, hosts: Collection[str] = ()
+    ) -> None:
         self._client = client
         self._runtime = client.access.runtime
         self._open_door = open_door
@@ -76,7 +79,7 @@ class Gateway:
         self._callers = Callers(client)
         latencies = Latencies(self._runtime.clock.seconds)
         self._web = Web(client, self._callers, latencies)
-        self._s3 = latencies.measured("s3", S3(client, self._callers))
+        self._s3 = latencies.measured("s3", S3(client, self._callers, hosts))
 
     async def start(self) -> None:
         self._door = self._open_door(self._connect)

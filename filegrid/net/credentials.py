@@ -18,7 +18,7 @@ from twisted.logger import Logger
 
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.model import Identity
-from filegrid.net.certificates import Key, grid_of, identity_of, is_chain
+from filegrid.net.certificates import Key, grid_of, hosts_of, identity_of, is_chain
 from filegrid.text_file import unmarked
 
 LOOK_SECONDS = 1.0
@@ -73,6 +73,11 @@ class Credentials:
     @property
     def identity(self) -> Identity:
         return self._loaded.identity
+
+    @property
+    def hosts(self) -> list[str]:
+        """The host names and addresses in our certificate."""
+        return hosts_of(self._loaded.chain[0])
 
     @property
     def expires_at(self) -> datetime:

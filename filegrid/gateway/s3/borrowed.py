@@ -48,9 +48,12 @@ def size_of(part: Stat) -> int:
     return part.size if borrowed is None else borrowed.span.end - borrowed.span.start
 
 
-async def borrow(client: GridClient, source: Stat, span: Span, path: str) -> Stat:
+async def borrow(
+    client: GridClient, source: Stat, span: Span, path: str, checksum: tuple[str, str] | None
+) -> Stat:
     """Make `path` the part that is this range of a file.
 
+    :param checksum: the algorithm and value for the range, if the upload has an algorithm.
     :raises NoSuchPath: where the folder of the upload is gone.
     """
     name = f"from-{source.version}"
@@ -62,7 +65,8 @@ async def borrow(client: GridClient, source: Stat, span: Span, path: str) -> Sta
             await client.copy(source.path, kept, if_version=source.version)
     said = f"{name} {span.start} {span.end}"
     stands_for = md5(f"{source.content_id.hex()} {said}".encode(), usedforsecurity=False)
-    metadata = {RANGE: said, **Sums(size=0, etag=stands_for.hexdigest()).to_metadata()}
+    sums = Sums(size=0, etag=stands_for.hexdigest(), checksum=checksum)
+    metadata = {RANGE: said, **sums.to_metadata()}
     return await client.write_bytes(path, b"", overwrite=True, metadata=metadata)
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from filegrid.client.stat import Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.s3.call import Call, iso, xml
-from filegrid.gateway.s3.errors import S3Error
+from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.markup import parse
 from filegrid.gateway.s3.target import encoded
 from filegrid.http.messages import Answer
 
@@ -13,6 +14,7 @@ _NAMELESS = "us-east-1"
 """S3 says nothing of buckets that are there."""
 
 MAX_BUCKETS = 10_000
+MAX_CONFIGURATION_BYTES = 64 * 1024
 
 OWNER = {"ID": "filegrid", "DisplayName": "filegrid"}
 
@@ -28,7 +30,11 @@ async def list_buckets(call: Call) -> Answer:
             found.append(entry)
             if len(found) > most:
                 break
-    buckets = [{"Name": one.name, "CreationDate": iso(one.mtime)} for one in found[:most]]
+    region = target.get("bucket-region") or None  # every bucket is in every region
+    buckets = [
+        {"Name": one.name, "CreationDate": iso(one.mtime), "BucketRegion": region}
+        for one in found[:most]
+    ]
     is_cut = len(found) > most > 0
     return xml(
         "ListAllMyBucketsResult",
@@ -60,6 +66,12 @@ async def head_bucket(call: Call) -> Answer:
 
 async def create_bucket(call: Call) -> Answer:
     """Whatever region is wanted: there is one."""
+    data, _ = await call.incoming.read(MAX_CONFIGURATION_BYTES)
+    if data.strip():
+        for element in parse(data, "CreateBucketConfiguration"):
+            is_empty = len(element) == 0 and not (element.text or "").strip()
+            if element.tag != "LocationConstraint" and not is_empty:
+                raise not_there(f"CreateBucket with the element {element.tag[:60]}")
     try:
         await call.client.mkdir(call.bucket)
     except AlreadyExists:

@@ -39,7 +39,7 @@ class Call:
         return key_path(self.target.bucket, self.target.key)
 
 
-Operation: TypeAlias = Callable[[Call], Coroutine[Deferred[Any], Any, Answer]]
+Handler: TypeAlias = Callable[[Call], Coroutine[Deferred[Any], Any, Answer]]
 
 
 def xml(name: str, value: Value) -> Answer:

@@ -15,12 +15,16 @@ from typing import Protocol
 from awscrt import checksums as crt
 
 from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.http.messages import Headers
 from filegrid.runtime import Bytes
 
 PREFIX = "x-amz-checksum-"
 """Of the headers; `algorithm`, `type` and `mode` follow it as well as the names of checksums."""
 
 MD5 = "md5"
+
+COMPOSITE = "COMPOSITE"
+FULL_OBJECT = "FULL_OBJECT"
 
 
 class Running(Protocol):
@@ -68,6 +72,50 @@ def begin(name: str) -> Running:
     return ALGORITHMS[name]()
 
 
+def requested_algorithm(headers: Headers) -> str | None:
+    """Return the name of the checksum that a request asks the gateway to compute and keep.
+
+    :raises S3Error: if the algorithm is not supported.
+    """
+    name = headers.get(f"{PREFIX}algorithm") or headers.get("x-amz-sdk-checksum-algorithm")
+    if not name:
+        return None
+    begin(name.lower())
+    return name.lower()
+
+
+def values_in(headers: Headers) -> dict[str, str]:
+    """Return the checksums in the headers of a request, in base64, by algorithm."""
+    values = {name: headers.get(PREFIX + name) for name in ALGORITHMS}
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def elements(checksum: tuple[str, str] | None) -> dict[str, str]:
+    """Return a checksum as the element of a response document, or no element for None."""
+    return {f"Checksum{checksum[0].upper()}": checksum[1]} if checksum else {}
+
+
+def type_of(checksum: tuple[str, str]) -> str:
+    """Return whether a checksum covers the bytes of an object or the checksums of its parts."""
+    return COMPOSITE if "-" in checksum[1] else FULL_OBJECT
+
+
+def multipart_type(name: str, requested: str) -> str:
+    """Return the checksum type of a multipart upload with this algorithm.
+
+    :param requested: the client's choice, or empty for the algorithm's default.
+    :raises S3Error: if the algorithm does not have the requested type.
+    """
+    types = [COMPOSITE] if name != "crc64nvme" else []
+    types += [FULL_OBJECT] if name.startswith("crc") else []
+    if requested and requested not in types:
+        raise S3Error(
+            "InvalidRequest",
+            f"the checksum type {requested[:20]} cannot be used with {name.upper()}",
+        )
+    return requested or types[0]
+
+
 class Checksums:
     """Of one body, all at once.
 
@@ -78,6 +126,10 @@ class Checksums:
         """:raises S3Error: as :func:`begin`."""
         self.size = 0
         self._running = {name: begin(name) for name in names}
+
+    def add(self, name: str) -> None:
+        """Compute one more checksum. Call this before the first :meth:`update`."""
+        self._running[name] = begin(name)
 
     def update(self, pieces: Iterable[Bytes]) -> None:
         """Takes its time, and so is run in a thread."""

@@ -6,7 +6,7 @@ Bytes are moved only behind a part that is not as long as the first.
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from hashlib import md5
 from typing import NamedTuple
@@ -14,59 +14,41 @@ from xml.etree.ElementTree import Element
 
 from filegrid.client.grid import GridClient
 from filegrid.client.stat import Stat
-from filegrid.errors import AlreadyExists, GridError, NoSuchPath, VersionConflict
-from filegrid.gateway.s3.borrowed import size_of, whole_source, with_bytes
-from filegrid.gateway.s3.call import Call, xml
-from filegrid.gateway.s3.checksums import ALGORITHMS, PREFIX, combined
-from filegrid.gateway.s3.errors import S3Error, of_grid
-from filegrid.gateway.s3.lasting import Lasting
-from filegrid.gateway.s3.markup import (
-    DECLARATION,
-    MAX_BYTES,
-    Value,
-    document,
-    error_document,
-    parse,
-    text_of,
+from filegrid.errors import AlreadyExists, GridError, NoSuchPath, NotAFolder, VersionConflict
+from filegrid.gateway.s3.borrowed import Borrowed, size_of, whole_source, with_bytes
+from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.checksums import (
+    FULL_OBJECT,
+    PREFIX,
+    combined,
+    elements,
+    multipart_type,
+    requested_algorithm,
+    type_of,
 )
+from filegrid.gateway.s3.errors import S3Error
+from filegrid.gateway.s3.lasting import answer_when_done
+from filegrid.gateway.s3.markup import MAX_BYTES, Value, parse, text_of
 from filegrid.gateway.s3.objects import may_replace
 from filegrid.gateway.s3.parts import MAX_PARTS, even_chunk_bytes
-from filegrid.gateway.s3.places import KEY, TYPE, no_upload, upload_folder
+from filegrid.gateway.s3.places import ALGORITHM, KEY, TYPE, find_upload, no_upload
 from filegrid.gateway.s3.properties import Sums, etag_of
+from filegrid.gateway.s3.stored_checksums import checksum_of, known_checksum
 from filegrid.gateway.s3.storing import in_folder, parent_of, tidy
 from filegrid.http.messages import Answer
-from filegrid.runtime import Bytes
 
 LEAST_PART_BYTES = 5 * 1024 * 1024
 """Of all but the last, as S3 has it; files of shorter chunks are slow to read."""
 
-PATIENCE_SECONDS = 10.0
-"""Clients give up after a minute without a byte. An answer that takes longer than this begins with
-blanks."""
+_OF_UPLOAD = (KEY, ALGORITHM, TYPE)
 
 
 async def complete_upload(call: Call) -> Answer:
-    """What is not done within seconds goes on while the answer has begun; an error is in it then,
-    where S3's clients look for it."""
+    checksums = call.incoming.take_checksums()
     data, _ = await call.incoming.read(MAX_BYTES)
     wanted = _wanted(parse(data, "CompleteMultipartUpload"))
-    joining = Lasting(_complete(call, wanted), call.client.access.runtime.clock)
-    if await joining.ends_within(PATIENCE_SECONDS):
-        return xml("CompleteMultipartUploadResult", joining.result())
-    return Answer(headers=[("Content-Type", "application/xml")], body=_slowly(joining))
-
-
-async def _slowly(joining: Lasting[Value]) -> AsyncIterator[Bytes]:
-    try:
-        yield DECLARATION
-        while not await joining.ends_within(PATIENCE_SECONDS):
-            yield b" "
-        result = document("CompleteMultipartUploadResult", joining.result())
-    except (S3Error, GridError) as error:
-        result = error_document(error if isinstance(error, S3Error) else of_grid(error))
-    finally:
-        joining.cancel()
-    yield result.removeprefix(DECLARATION)
+    work = _complete(call, wanted, checksums)
+    return await answer_when_done(call, "CompleteMultipartUploadResult", work)
 
 
 class Wanted(NamedTuple):
@@ -87,9 +69,9 @@ def _wanted(root: Element) -> list[Wanted]:
         if not re.fullmatch("[0-9]{1,5}", number):
             raise S3Error("MalformedXML", "each part has a PartNumber")
         sums = {
-            child.tag.removeprefix("Checksum").lower(): child.text or ""
+            child.tag.removeprefix("Checksum").lower(): child.text
             for child in element
-            if child.tag.startswith("Checksum")
+            if child.tag.startswith("Checksum") and child.text
         }
         parts.append(Wanted(int(number), text_of(element, "ETag").strip().strip('"'), sums))
     if not 0 < len(parts) <= MAX_PARTS:
@@ -100,25 +82,27 @@ def _wanted(root: Element) -> list[Wanted]:
     return parts
 
 
-async def _complete(call: Call, wanted: Sequence[Wanted]) -> Value:
+async def _complete(call: Call, wanted: Sequence[Wanted], checksums: Mapping[str, str]) -> Value:
+    """:param checksums: the values that the client expects for the object, by algorithm."""
     client, upload_id = call.client, call.target.get("uploadId")
-    folder = upload_folder(call.path, upload_id)
     try:
-        upload = await client.stat(folder)
-        there = {part.name: part async for part in client.listdir(folder)}
-    except NoSuchPath:
+        upload = await find_upload(call)
+        there = {part.name: part async for part in client.listdir(upload.path)}
+    except (S3Error, NoSuchPath) as error:
         if done := await _done_before(call, upload_id):
             return _result(call, done)
+        if isinstance(error, S3Error):
+            raise
         raise no_upload(upload_id) from None
-    parts = [_chosen(one, there.get(f"{one.number:05d}")) for one in wanted]
+    parts = [await _chosen(client, one, there.get(f"{one.number:05d}")) for one in wanted]
     if any(size_of(part) < LEAST_PART_BYTES for part in parts[:-1]):
         raise S3Error("EntityTooSmall", f"all parts but the last have {LEAST_PART_BYTES} bytes")
-    metadata = {name: text for name, text in upload.metadata.items() if name not in (KEY, TYPE)}
+    metadata = {name: text for name, text in upload.metadata.items() if name not in _OF_UPLOAD}
     digests = b"".join(map(_md5_of, parts))
     sums = Sums(
         size=sum(map(size_of, parts)),
         etag=f"{md5(digests, usedforsecurity=False).hexdigest()}-{len(parts)}",
-        checksum=_checksum(call, parts, upload.metadata.get(TYPE, "")),
+        checksum=await _checksum(call, upload, parts, checksums),
         upload=upload_id,
     )
     _check_size(call, sums.size)
@@ -133,8 +117,8 @@ async def _complete(call: Call, wanted: Sequence[Wanted]) -> Value:
             raise
         stat = done
     with suppress(GridError):  # who may only add leaves them to be given back
-        await client.remove(folder, recursive=True, now=True)
-        await tidy(client, parent_of(folder))
+        await client.remove(upload.path, recursive=True, now=True)
+        await tidy(client, parent_of(upload.path))
     return _result(call, stat)
 
 
@@ -163,7 +147,7 @@ async def _done_before(call: Call, upload_id: str) -> Stat | None:
     """What this upload has become, where its answer was lost and it is asked for again."""
     try:
         stat = await call.client.stat(call.path)
-    except NoSuchPath:
+    except (NoSuchPath, NotAFolder):
         return None
     return stat if Sums.of(stat).upload == upload_id else None
 
@@ -175,19 +159,29 @@ def _result(call: Call, stat: Stat) -> Value:
         "Bucket": call.target.bucket,
         "Key": call.target.key,
         "ETag": f'"{etag_of(stat)}"',
-        **({f"Checksum{checksum[0].upper()}": checksum[1]} if checksum else {}),
+        "ChecksumType": type_of(checksum) if checksum else None,
+        **elements(checksum),
     }
 
 
-def _chosen(wanted: Wanted, part: Stat | None) -> Stat:
-    """:raises S3Error: where the part is not there, or not the one that is meant."""
-    if part is not None and wanted.etag in ("", etag_of(part)):
-        name, value = Sums.of(part).checksum or ("", "")
-        if wanted.checksums.get(name, value) == value:
-            return part
-    raise S3Error(
-        "InvalidPart", f"part {wanted.number} is not there, or another one came in its place"
-    )
+async def _chosen(client: GridClient, wanted: Wanted, part: Stat | None) -> Stat:
+    """:raises S3Error: if the part is missing, or has another ETag or checksum."""
+    if part is None or wanted.etag not in ("", etag_of(part)):
+        raise S3Error("InvalidPart", f"part {wanted.number} does not exist or has another ETag")
+    for name, value in wanted.checksums.items():
+        if await _part_checksum(client, part, name) != value:
+            raise S3Error("InvalidPart", f"part {wanted.number} has another {name.upper()}")
+    return part
+
+
+async def _part_checksum(client: GridClient, part: Stat, name: str) -> str:
+    """Return a checksum of a part, reading the part only if it was stored with another."""
+    known = known_checksum(part)
+    if known is not None and known[0] == name:
+        return known[1]
+    if borrowed := Borrowed.of(part):
+        return (await checksum_of(client, await client.stat(borrowed.path), name, borrowed.span))[1]
+    return (await checksum_of(client, part, name))[1]
 
 
 def _md5_of(part: Stat) -> bytes:
@@ -204,27 +198,30 @@ def _check_size(call: Call, size: int) -> None:
         raise S3Error("InvalidRequest", f"the parts have {size} bytes together, not {said[:20]}")
 
 
-def _checksum(call: Call, parts: Sequence[Stat], kind: str) -> tuple[str, str] | None:
-    """That of the object, made of those of its parts, where all have the same one.
+async def _checksum(
+    call: Call, upload: Stat, parts: Sequence[Stat], expected: Mapping[str, str]
+) -> tuple[str, str] | None:
+    """Combine the checksums of the parts into the checksum of the object.
 
-    :param kind: COMPOSITE or FULL_OBJECT, as was said when the upload began.
-    :raises S3Error: where the client expects another.
+    The algorithm is the upload's, or else the request's, or else the one that all parts share.
+
+    :raises S3Error: if the client expects another algorithm, type or value.
     """
-    said = {
-        name.removeprefix(PREFIX): value
-        for name, value in call.request.headers
-        if name.startswith(PREFIX) and name.removeprefix(PREFIX) in ALGORITHMS
-    }
-    sums = [Sums.of(part).checksum for part in parts]
-    first = sums[0]
-    if first is None or any(one is None or one[0] != first[0] or "-" in one[1] for one in sums):
-        if said:
-            raise S3Error("InvalidRequest", "the parts have no such checksum; send them with it")
+    headers = call.request.headers
+    names = {upload.metadata.get(ALGORITHM), requested_algorithm(headers), *expected} - {None}
+    if len(names) > 1:
+        raise S3Error("InvalidRequest", "an upload can have only one checksum algorithm")
+    names = names or {known[0] if (known := known_checksum(part)) else None for part in parts}
+    name = names.pop()
+    if name is None or names:
         return None
-    name = first[0]
-    pieces = [(one[1], part.size) for one, part in zip(sums, parts, strict=True) if one]
-    value = combined(name, pieces, whole=kind == "FULL_OBJECT" or name == "crc64nvme")
-    if said.get(name, value) not in (value, value.partition("-")[0]):
+    kinds = {upload.metadata.get(TYPE, ""), (headers.get(f"{PREFIX}type") or "").upper()} - {""}
+    if len(kinds) > 1:
+        raise S3Error("BadDigest", f"the upload has the checksum type {upload.metadata[TYPE]}")
+    kind = multipart_type(name, kinds.pop() if kinds else "")
+    pieces = [(await _part_checksum(call.client, part, name), size_of(part)) for part in parts]
+    value = combined(name, pieces, whole=kind == FULL_OBJECT)
+    if expected.get(name, value) not in (value, value.partition("-")[0]):
         raise S3Error(
             "BadDigest", f"the {name.upper()} of all parts is {value}; nothing was stored"
         )

@@ -2,11 +2,57 @@
 
 from __future__ import annotations
 
+import re
+from datetime import datetime, timezone
+from email.utils import parsedate_to_datetime
+from typing import NamedTuple
+
 from filegrid.client.stat import Stat
 from filegrid.gateway.conditions import Span, failed, wanted_span
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import etag_of
 from filegrid.http.messages import Headers, HttpError
+
+
+class Expected(NamedTuple):
+    """The conditions of a deletion, as the client wrote them. None means no condition.
+
+    :ivar etags: a list as in `If-Match`.
+    """
+
+    etags: str | None
+    size: str | None
+    modified: str | None
+
+    @property
+    def is_conditional(self) -> bool:
+        return any(one is not None for one in self)
+
+    def check(self, stat: Stat) -> None:
+        """:raises S3Error: if a condition is malformed or does not hold."""
+        if self.size is not None and not re.fullmatch("[0-9]{1,19}", self.size):
+            raise S3Error("InvalidArgument", f"{self.size[:60]!r} is not a size in bytes")
+        if (
+            (self.etags is not None and not has_tag(stat, self.etags))
+            or (self.size is not None and int(self.size) != stat.size)
+            or (self.modified is not None and parse_seconds(self.modified) != int(stat.mtime))
+        ):
+            raise precondition_failed()
+
+
+def parse_seconds(text: str) -> int:
+    """Return an HTTP date or an ISO 8601 time as whole seconds since 1970.
+
+    :raises S3Error: if the text is neither.
+    """
+    try:
+        if text[:4].isdigit():
+            moment = datetime.fromisoformat(text.replace("Z", "+00:00"))
+        else:
+            moment = parsedate_to_datetime(text)
+        return int(moment.replace(tzinfo=moment.tzinfo or timezone.utc).timestamp())
+    except (ValueError, OverflowError):
+        raise S3Error("InvalidArgument", f"{text[:60]!r} is not a valid time") from None
 
 
 def check_read(headers: Headers, stat: Stat) -> None:
@@ -49,6 +95,25 @@ def read_span(headers: Headers, stat: Stat) -> Span | None:
             {"RangeRequested": headers.get("range") or "", "ActualObjectSize": str(stat.size)},
             dict(error.headers),
         ) from None
+
+
+def copy_span(headers: Headers, source: Stat) -> Span | None:
+    """Return the range of the source that UploadPartCopy asks for, or None for all of it.
+
+    :raises S3Error: if the range is malformed or, unlike in a read, ends beyond the source.
+    """
+    text = headers.get("x-amz-copy-source-range")
+    if not text:
+        return None
+    span = read_span(Headers([("range", text)]), source)
+    if span is None:
+        raise S3Error("InvalidArgument", "x-amz-copy-source-range must be bytes=FIRST-LAST")
+    last = text.rpartition("-")[2].strip()
+    if last and int(last) >= source.size:
+        raise S3Error(
+            "InvalidRange", f"the range {text} ends beyond the source of {source.size} bytes"
+        )
+    return span
 
 
 def _tag(stat: Stat) -> str:

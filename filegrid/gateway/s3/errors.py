@@ -77,7 +77,7 @@ class S3Error(Exception):
 
 def not_there(what: str) -> S3Error:
     """Of a part of S3 that a grid does not have, by its name."""
-    return S3Error("NotImplemented", f"{what} is not there; docs/s3.md lists what is")
+    return S3Error("NotImplemented", f"{what} is not supported; see docs/s3.md")
 
 
 _CODES: Mapping[type[GridError], str] = {

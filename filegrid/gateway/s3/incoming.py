@@ -9,7 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from filegrid.gateway.s3.checksums import MD5, PREFIX, Checksums
+from filegrid.gateway.s3.checksums import MD5, PREFIX, Checksums, encoded, values_in
 from filegrid.gateway.s3.chunked import ChunkedBody
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.signature import FRAMINGS, UNSIGNED, Chain
@@ -21,15 +21,13 @@ BATCH_BYTES = 256 * 1024
 SMALL_BYTES = 16 * 1024
 """Not worth a thread."""
 
-_NO_SUMS = frozenset({"algorithm", "type", "mode"})
-"""What else the names of headers go on with after "x-amz-checksum-"."""
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Received:
     """Contents that are as they were said to be.
 
-    :ivar checksum: that of its sender, a name and the value in base64; None where he had none.
+    :ivar checksum: the algorithm and base64 value to store: the one chosen with
+        :meth:`Incoming.keep_checksum`, or else the sender's, or None.
     """
 
     size: int
@@ -58,11 +56,8 @@ class Incoming:
             self.length = _length(request.headers.get("x-amz-decoded-content-length"))
         elif "aws-chunked" in (request.headers.get("content-encoding") or ""):
             raise S3Error("InvalidRequest", "aws-chunked needs its x-amz-content-sha256")
-        self._said = {
-            name.removeprefix(PREFIX): value
-            for name, value in request.headers
-            if name.startswith(PREFIX) and name.removeprefix(PREFIX) not in _NO_SUMS
-        }
+        self._said = values_in(request.headers)
+        self._kept: str | None = None
         self._md5 = request.headers.get("content-md5")
         trailer = (request.headers.get("x-amz-trailer") or "").lower().split(",")
         names = [name.strip() for name in trailer if self._frame is not None]
@@ -70,6 +65,20 @@ class Incoming:
         self._is_signed = self._frame is None and payload != UNSIGNED
         signed = ["sha256"] if self._is_signed else []
         self._sums = Checksums({MD5, *self._said, *self._later, *signed})
+
+    def keep_checksum(self, name: str | None) -> None:
+        """Compute this checksum even if the sender gives none, or another. Call before reading."""
+        if name is not None:
+            self._kept = name
+            self._sums.add(name)
+
+    def take_checksums(self) -> dict[str, str]:
+        """Return the checksum headers, and do not verify the body against them.
+
+        In CompleteMultipartUpload they describe the object rather than the request body.
+        """
+        said, self._said = self._said, {}
+        return said
 
     async def pour(self, write: Callable[[Bytes], Awaitable[None]]) -> Received:
         """Give all to `write`, while it comes.
@@ -143,6 +152,8 @@ class Incoming:
         for name, value in said.items():
             sums.check(name, value)
         checksum = next(iter(said.items()), None)
+        if self._kept is not None:
+            checksum = self._kept, encoded(sums.digest(self._kept))
         return Received(size=sums.size, md5=sums.digest(MD5), checksum=checksum)
 
     def _cut(self, size: int) -> S3Error:

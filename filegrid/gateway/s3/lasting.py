@@ -2,14 +2,53 @@
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+from collections.abc import AsyncIterator, Coroutine
 from typing import Any, Generic, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from filegrid.errors import GridError
+from filegrid.gateway.s3.call import Call, xml
+from filegrid.gateway.s3.errors import S3Error, of_grid
+from filegrid.gateway.s3.markup import DECLARATION, Value, document, error_document
+from filegrid.http.messages import Answer
+from filegrid.runtime import Bytes
+
 T = TypeVar("T")
+
+PATIENCE_SECONDS = 10.0
+"""The interval between keep-alive spaces. Clients time out after a minute without a byte."""
+
+
+async def answer_when_done(
+    call: Call, root: str, work: Coroutine[Deferred[Any], Any, Value]
+) -> Answer:
+    """Answer with the document that `work` returns, keeping the connection alive until then.
+
+    After :data:`PATIENCE_SECONDS` the response starts with status 200, and a later error goes into
+    its body. S3 clients expect that only of copies and of CompleteMultipartUpload.
+
+    :param root: the name of the document's root element.
+    """
+    lasting = Lasting(work, call.client.access.runtime.clock)
+    if await lasting.ends_within(PATIENCE_SECONDS):
+        return xml(root, lasting.result())
+    return Answer(headers=[("Content-Type", "application/xml")], body=_slowly(root, lasting))
+
+
+async def _slowly(root: str, lasting: Lasting[Value]) -> AsyncIterator[Bytes]:
+    try:
+        yield DECLARATION
+        while not await lasting.ends_within(PATIENCE_SECONDS):
+            yield b" "
+        result = document(root, lasting.result())
+    except (S3Error, GridError) as error:
+        result = error_document(error if isinstance(error, S3Error) else of_grid(error))
+    finally:
+        lasting.cancel()
+    yield result.removeprefix(DECLARATION)
 
 
 class Lasting(Generic[T]):

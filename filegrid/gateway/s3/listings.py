@@ -138,7 +138,7 @@ async def list_objects_v2(call: Call) -> Answer:
     token, start = call.target.get("continuation-token"), call.target.get("start-after")
     after = f"{call.bucket}/{_from_token(token) if token else start}" if token or start else ""
     page = await read_page(call, after, most)
-    with_owner = call.target.get("fetch-owner") == "true"
+    with_owner = call.target.get("fetch-owner").lower() == "true"
     next_token = _to_token(page.after[len(call.bucket) + 1 :]) if page.after else None
     return xml(
         "ListBucketResult",
@@ -157,6 +157,8 @@ async def list_versions(call: Call) -> Answer:
     """Each key has one, whose number is `null`, as in a bucket that never had others."""
     names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("key-marker")
+    if call.target.get("version-id-marker") not in ("", "null"):
+        raise S3Error("InvalidArgument", "version-id-marker must be 'null', the only version id")
     page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", most)
     version: dict[str, Any] = {"VersionId": "null", "IsLatest": True}
     return xml(

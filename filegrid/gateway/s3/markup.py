@@ -21,8 +21,9 @@ DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
-MAX_BYTES = 2 * 1024 * 1024
-"""Of a document that comes in: a list of 10,000 parts with a checksum each has 1.6 MB."""
+MAX_BYTES = 8 * 1024 * 1024
+"""The size of a request document. A list of 10,000 parts with SHA-512 checksums has 2.2 MB, and a
+list of 1,000 long keys has 6.2 MB if every character is escaped."""
 
 MAX_DEPTH = 16
 """Nesting of elements. S3's deepest request, a lifecycle rule with a tag filter, has 6 levels."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 from xml.etree.ElementTree import Element
 
@@ -18,8 +19,11 @@ from filegrid.errors import (
     VersionConflict,
 )
 from filegrid.gateway.files import SHOWN, read_as
+from filegrid.gateway.s3.buckets import need_bucket
 from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.s3.checksums import PREFIX, elements, requested_algorithm, type_of
 from filegrid.gateway.s3.conditions import (
+    Expected,
     check_read,
     check_source,
     has_tag,
@@ -27,8 +31,10 @@ from filegrid.gateway.s3.conditions import (
     read_span,
 )
 from filegrid.gateway.s3.errors import S3Error, not_there, of_grid
-from filegrid.gateway.s3.markup import MAX_BYTES, parse, text_of
-from filegrid.gateway.s3.properties import KEPT, SUMS, etag_of, headers_of, said_in
+from filegrid.gateway.s3.lasting import answer_when_done
+from filegrid.gateway.s3.markup import MAX_BYTES, Value, parse, text_of
+from filegrid.gateway.s3.properties import KEPT, SUMS, Sums, etag_of, headers_of, said_in
+from filegrid.gateway.s3.stored_checksums import checksum_of
 from filegrid.gateway.s3.storing import (
     drop_folder,
     in_folder,
@@ -46,7 +52,7 @@ MAX_DELETED = 1000
 """In one request, as S3 has it."""
 REMOVALS_IN_FLIGHT = 16
 
-_OVERRIDES = (*KEPT, "content-type")
+OVERRIDES = (*KEPT, "content-type")
 """Headers that a link may say instead of what is kept, as `response-content-type`."""
 
 _MISSING = (NoSuchPath, NotAFolder)
@@ -59,15 +65,13 @@ def no_key(call: Call) -> S3Error:
 
 async def get_object(call: Call) -> Answer:
     """GET and HEAD: of one version, however long it takes."""
-    if "partNumber" in call.target:
-        raise not_there("GetObject of one part")
-    content, stat = await _open(call)
+    content, stat = await _open(call, with_content=call.request.method == "GET")
     headers = call.request.headers
     check_read(headers, stat)
     span = read_span(headers, stat)
-    with_sums = span is None and headers.get("x-amz-checksum-mode") == "ENABLED"
+    with_sums = span is None and (headers.get("x-amz-checksum-mode") or "").upper() == "ENABLED"
     fields = dict(headers_of(stat, with_checksum=with_sums))
-    for name in _OVERRIDES:
+    for name in OVERRIDES:
         if value := call.target.get(f"response-{name}"):
             fields[name.title()] = as_header(value)
     if not SHOWN.fullmatch(fields["Content-Type"]):
@@ -85,14 +89,20 @@ async def get_object(call: Call) -> Answer:
     )
 
 
-async def _open(call: Call) -> tuple[Content | None, Stat]:
+async def get_tagging(call: Call) -> Answer:
+    """Return an empty tag set. The AWS CLI reads the tags of a source before a multipart copy."""
+    await _open(call, with_content=False)
+    return xml("Tagging", {"TagSet": {}})
+
+
+async def _open(call: Call, *, with_content: bool) -> tuple[Content | None, Stat]:
     """What the key names; its contents only where they are wanted.
 
     :raises S3Error: where it is a folder, and this is not its key.
     """
     content = None
     try:
-        if call.request.method == "GET" and not call.target.key.endswith("/"):
+        if with_content and not call.target.key.endswith("/"):
             content = await call.client.open_read(call.path)
             stat = content.stat
         else:
@@ -111,17 +121,18 @@ async def _look(client: GridClient, path: str) -> Stat:
 
 async def put_object(call: Call) -> Answer:
     said = said_in(call.request.headers)
+    call.incoming.keep_checksum(requested_algorithm(call.request.headers))
+    overwrite, if_version = await may_replace(call)
     if call.target.key.endswith("/"):
         _, received = await call.incoming.read(0)
-        await make_folder(call.client, call.path, said)
+        await make_folder(call.client, call.path, said, overwrite=overwrite, if_version=if_version)
         return Answer(headers=[("ETag", f'"{received.md5.hex()}"')])
-    overwrite, if_version = await may_replace(call)
     stat, received = await store(
         call.client, call.incoming, call.path, said, overwrite=overwrite, if_version=if_version
     )
     headers = [("ETag", f'"{etag_of(stat)}"')]
     if received.checksum is not None:
-        headers.append((f"x-amz-checksum-{received.checksum[0]}", received.checksum[1]))
+        headers.append((PREFIX + received.checksum[0], received.checksum[1]))
     return Answer(headers=headers)
 
 
@@ -135,13 +146,14 @@ async def may_replace(call: Call) -> tuple[bool, int | None]:
     if unwanted is not None:
         if unwanted.strip() != "*":
             raise not_there("If-None-Match with an ETag when writing")
+        if wanted is not None:  # an object cannot both have an ETag and be absent
+            raise precondition_failed()
         return False, None
     if wanted is None:
         return True, None
-    try:
-        stat = await call.client.stat(call.path)
-    except NoSuchPath:
-        raise no_key(call) from None
+    stat = await call.client.stat(call.path)
+    if not is_key(stat, call.target.key):
+        raise no_key(call)
     if not has_tag(await read_as(call.client, stat), wanted):
         raise precondition_failed()
     return True, stat.version
@@ -156,12 +168,15 @@ async def find_source(call: Call) -> Stat:
     source = read_target(b"/" + text.encode("latin-1").lstrip(b"/"))
     if source.get("versionId", "null") != "null":
         raise not_there("a copy of an older version")
+    if any(name != b"versionId" for name, _ in source.parameters):
+        raise S3Error("InvalidArgument", "a question mark in x-amz-copy-source must be encoded")
     if not source.bucket or not source.key:
         raise S3Error("InvalidArgument", "x-amz-copy-source is BUCKET/KEY")
     missing = S3Error("NoSuchKey", "there is nothing to be copied", {"Key": source.key})
     try:
         stat = await _look(call.client, key_path(source.bucket, source.key))
     except (*_MISSING, IsAFolder):
+        await need_bucket(replace(call, target=source))
         raise missing from None
     if not is_key(stat, source.key):
         raise missing
@@ -170,72 +185,92 @@ async def find_source(call: Call) -> Stat:
 
 
 async def copy_object(call: Call) -> Answer:
-    """Without moving a byte: both share their chunks."""
-    directive = call.request.headers.get("x-amz-metadata-directive") or "COPY"
+    """Copy an object by sharing its chunks. Only a new checksum needs the data to be read."""
+    headers = call.request.headers
+    directive = headers.get("x-amz-metadata-directive") or "COPY"
     if directive not in ("COPY", "REPLACE"):
         raise S3Error("InvalidArgument", "x-amz-metadata-directive is COPY or REPLACE")
-    replaces = directive == "REPLACE"
-    said = said_in(call.request.headers)
+    replaces, algorithm = directive == "REPLACE", requested_algorithm(headers)
     source = await find_source(call)
-    if source.is_folder or call.target.key.endswith("/"):
-        if not source.is_folder or not call.target.key.endswith("/"):
-            raise S3Error("InvalidArgument", "a folder is copied to a key that ends with a slash")
-        await make_folder(call.client, call.path, said if replaces else source.attributes())
-        return _copied(await call.client.stat(call.path))
-    if source.path == call.path and not replaces:
-        raise S3Error("InvalidRequest", "it would be copied to itself, and nothing be changed")
+    if source.is_folder != call.target.key.endswith("/"):
+        raise S3Error("InvalidArgument", "a folder is copied to a key that ends with a slash")
+    said = said_in(headers) if replaces else source.attributes()
     overwrite, if_version = await may_replace(call)
-    changes: dict[str, Any] = {}
-    if replaces:
-        if SUMS in source.metadata:
-            said.metadata[SUMS] = source.metadata[SUMS]
-        changes = {"content_type": said.content_type, "metadata": dict(said.metadata)}
-    stat = await in_folder(
-        call.client,
-        call.path,
-        lambda: call.client.copy(
-            source.path,
+    if source.is_folder:
+        await make_folder(call.client, call.path, said, overwrite=overwrite, if_version=if_version)
+        return xml("CopyObjectResult", _copied(await call.client.stat(call.path)))
+    if source.path == call.path and not replaces and algorithm is None:
+        raise S3Error("InvalidRequest", "it would be copied to itself, and nothing be changed")
+
+    async def copy() -> Value:
+        sums = Sums.of(source)
+        if algorithm is not None:
+            sums = replace(sums, checksum=await checksum_of(call.client, source, algorithm))
+        metadata = {name: text for name, text in said.metadata.items() if name != SUMS}
+        stat = await in_folder(
+            call.client,
             call.path,
-            overwrite=overwrite,
-            if_version=source.version,
-            if_target_version=if_version,
-            **changes,
-        ),
-    )
-    return _copied(stat)
+            lambda: call.client.copy(
+                source.path,
+                call.path,
+                overwrite=overwrite,
+                if_version=source.version,
+                if_target_version=if_version,
+                content_type=said.content_type,
+                metadata=metadata | sums.to_metadata(),
+            ),
+        )
+        return _copied(stat)
+
+    if algorithm is None:
+        return xml("CopyObjectResult", await copy())
+    return await answer_when_done(call, "CopyObjectResult", copy())
 
 
-def _copied(stat: Stat) -> Answer:
-    result = {"LastModified": iso(stat.mtime), "ETag": f'"{etag_of(stat)}"'}
-    return xml("CopyObjectResult", result)
+def _copied(stat: Stat) -> Value:
+    checksum = Sums.of(stat).checksum
+    return {
+        "LastModified": iso(stat.mtime),
+        "ETag": f'"{etag_of(stat)}"',
+        "ChecksumType": type_of(checksum) if checksum else None,
+        **elements(checksum),
+    }
 
 
 async def delete_object(call: Call) -> Answer:
-    """What is not there is gone already."""
-    wanted = call.request.headers.get("if-match")
-    await _remove(call, call.target.key, wanted)
+    """Delete an object. A missing key is no error, but a missing bucket is."""
+    headers = call.request.headers
+    expected = Expected(
+        etags=headers.get("if-match"),
+        size=headers.get("x-amz-if-match-size"),
+        modified=headers.get("x-amz-if-match-last-modified-time"),
+    )
+    if await _remove(call, call.target.key, expected) is None:
+        await need_bucket(call)
     await tidy_if_allowed(call.client, parent_of(call.path))
     return Answer(status=204)
 
 
-async def _remove(call: Call, key: str, wanted: str | None) -> str | None:
-    """:param wanted: ETags, of which it must have one.
-    :returns: its path; None where nothing was there.
+async def _remove(call: Call, key: str, expected: Expected) -> str | None:
+    """Remove one key, and return its path, or None if it did not exist.
+
+    :raises NoSuchPath: if the key does not exist and an ETag is expected.
     """
     path = key_path(call.target.bucket, key)
     try:
         stat = await call.client.stat(path)
         if not is_key(stat, key):
-            return None
-        if wanted is not None and not has_tag(await read_as(call.client, stat), wanted):
-            raise precondition_failed()
+            raise NoSuchPath("no object has this key", path)
+        if expected.is_conditional:
+            expected.check(await read_as(call.client, stat))
         if stat.is_folder:
             await drop_folder(call.client, stat)
         else:
-            await call.client.remove(path, if_version=None if wanted is None else stat.version)
+            version = stat.version if expected.is_conditional else None
+            await call.client.remove(path, if_version=version)
     except _MISSING:
-        if wanted is not None:
-            raise no_key(call) from None
+        if expected.etags is not None:
+            raise NoSuchPath("no object has this key", path) from None
         return None
     except VersionConflict:
         raise S3Error("ConditionalRequestConflict", "it was changed meanwhile") from None
@@ -248,6 +283,10 @@ async def delete_objects(call: Call) -> Answer:
     objects = root.findall("Object")
     if not 0 < len(objects) <= MAX_DELETED:
         raise S3Error("MalformedXML", f"1 to {MAX_DELETED} objects are deleted at once")
+    for child in (child for element in objects for child in element):
+        if child.tag not in ("Key", "VersionId", "ETag", "Size", "LastModifiedTime"):
+            raise not_there(f"DeleteObjects with the element {child.tag[:60]}")
+    await need_bucket(call)
     outcomes: list[Mapping[str, Any]] = [{}] * len(objects)
     folders: set[str] = set()
 
@@ -256,7 +295,12 @@ async def delete_objects(call: Call) -> Answer:
         try:
             if text_of(element, "VersionId") not in ("", "null"):
                 raise not_there("a version by its number")
-            path = await _remove(call, key, text_of(element, "ETag") or None)
+            expected = Expected(
+                etags=text_of(element, "ETag") or None,
+                size=text_of(element, "Size") or None,
+                modified=text_of(element, "LastModifiedTime") or None,
+            )
+            path = await _remove(call, key, expected)
             if path:
                 folders.add(parent_of(path))
             outcomes[index] = {"Deleted": {"Key": key}}

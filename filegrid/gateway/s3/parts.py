@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
 from filegrid.gateway.s3.borrowed import borrow
 from filegrid.gateway.s3.call import Call, iso, xml
-from filegrid.gateway.s3.checksums import PREFIX
-from filegrid.gateway.s3.conditions import read_span
+from filegrid.gateway.s3.checksums import PREFIX, elements, requested_algorithm
+from filegrid.gateway.s3.conditions import copy_span
 from filegrid.gateway.s3.errors import S3Error
+from filegrid.gateway.s3.lasting import answer_when_done
+from filegrid.gateway.s3.markup import Value
 from filegrid.gateway.s3.objects import find_source
-from filegrid.gateway.s3.places import no_upload, upload_folder
-from filegrid.gateway.s3.properties import etag_of
+from filegrid.gateway.s3.places import ALGORITHM, find_upload, no_upload
+from filegrid.gateway.s3.properties import Sums, etag_of
+from filegrid.gateway.s3.stored_checksums import checksum_of
 from filegrid.gateway.s3.storing import store
-from filegrid.http.messages import Answer, Headers
+from filegrid.http.messages import Answer
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES
 from filegrid.protocol.wire.values_pb2 import Attributes
 
@@ -21,18 +27,21 @@ MAX_PARTS = 10_000
 
 async def upload_part(call: Call) -> Answer:
     """:raises S3Error: where the upload is not there, even at the end of the bytes."""
-    incoming, path = call.incoming, _part_path(call)
+    incoming, upload = call.incoming, await find_upload(call)
+    incoming.keep_checksum(
+        upload.metadata.get(ALGORITHM) or requested_algorithm(call.request.headers)
+    )
     try:
         stat, received = await store(
             call.client,
             incoming,
-            path,
+            _part_path(call, upload),
             Attributes(),
             chunk_bytes=even_chunk_bytes(incoming.length),
             makes_folders=False,
         )
     except NoSuchPath:
-        raise no_upload(call.target.get("uploadId")) from None
+        raise no_upload(upload.name) from None
     headers = [("ETag", f'"{etag_of(stat)}"')]
     if received.checksum:
         headers.append((PREFIX + received.checksum[0], received.checksum[1]))
@@ -40,28 +49,42 @@ async def upload_part(call: Call) -> Answer:
 
 
 async def copy_part(call: Call) -> Answer:
-    """No byte moves before the upload is completed, and mostly none then."""
-    path, source, client = _part_path(call), await find_source(call), call.client
-    text = call.request.headers.get("x-amz-copy-source-range")
-    span = read_span(Headers([("range", text)]), source) if text else None
-    if text and span is None:
-        raise S3Error("InvalidArgument", "x-amz-copy-source-range is bytes=FIRST-LAST")
-    try:
-        if span is not None:
-            stat = await borrow(client, source, span, path)
-        else:
-            stat = await client.copy(source.path, path, overwrite=True, if_version=source.version)
-    except NoSuchPath:
-        raise no_upload(call.target.get("uploadId")) from None
-    return xml("CopyPartResult", {"LastModified": iso(stat.mtime), "ETag": f'"{etag_of(stat)}"'})
+    """Make a part of an existing object. Only the upload's checksum needs the data to be read."""
+    client, upload = call.client, await find_upload(call)
+    path, source = _part_path(call, upload), await find_source(call)
+    if source.is_folder:
+        raise S3Error("InvalidArgument", "a key that ends with a slash cannot be copied to a part")
+    span = copy_span(call.request.headers, source)
+    algorithm = upload.metadata.get(ALGORITHM)
+
+    async def copy() -> Value:
+        checksum = await checksum_of(client, source, algorithm, span) if algorithm else None
+        try:
+            if span is not None:
+                stat = await borrow(client, source, span, path, checksum)
+            else:
+                sums = Sums.of(source)
+                stat = await client.copy(
+                    source.path,
+                    path,
+                    overwrite=True,
+                    if_version=source.version,
+                    metadata=replace(sums, checksum=checksum or sums.checksum).to_metadata(),
+                )
+        except NoSuchPath:
+            raise no_upload(upload.name) from None
+        return {"LastModified": iso(stat.mtime), "ETag": f'"{etag_of(stat)}"', **elements(checksum)}
+
+    if algorithm is None:
+        return xml("CopyPartResult", await copy())
+    return await answer_when_done(call, "CopyPartResult", copy())
 
 
-def _part_path(call: Call) -> str:
-    target = call.target
-    number = target.number("partNumber", 0, MAX_PARTS + 1)
+def _part_path(call: Call, upload: Stat) -> str:
+    number = call.target.number("partNumber", 0, MAX_PARTS + 1)
     if not 1 <= number <= MAX_PARTS:
         raise S3Error("InvalidArgument", f"partNumber is 1 to {MAX_PARTS}")
-    return f"{upload_folder(call.path, target.get('uploadId'))}/{number:05d}"
+    return f"{upload.path}/{number:05d}"
 
 
 def even_chunk_bytes(length: int | None) -> int | None:

@@ -10,15 +10,20 @@ and the folder's attributes say what the object is to be.
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 
+from filegrid.client.stat import Stat
+from filegrid.errors import NoSuchPath, NotAFolder
+from filegrid.gateway.s3.buckets import need_bucket
+from filegrid.gateway.s3.call import Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import OURS
 from filegrid.gateway.s3.target import UPLOADS
 
 KEY = f"{OURS}key"
+ALGORITHM = f"{OURS}checksum-algorithm"
 TYPE = f"{OURS}checksum-type"
-"""In the metadata of an upload's folder, beside that of the object: its key, and whether its
-checksum is to be that of all bytes or one over those of the parts."""
+"""Metadata of an upload's folder that describes the upload rather than the future object."""
 
 _HIDDEN = f"/{UPLOADS}/"
 _ID = re.compile(r"([1-9][0-9]{0,3})-[0-9a-f]{24}")
@@ -39,15 +44,20 @@ def uploads_around(path: str) -> str:
     return path[: path.index(_HIDDEN) + len(_HIDDEN) - 1]
 
 
-def upload_folder(path: str, upload_id: str) -> str:
-    """:param path: of the object that is uploaded.
-    :raises S3Error: where there cannot be such an upload of it.
+async def find_upload(call: Call) -> Stat:
+    """Return the folder of the upload that the request names.
+
+    :raises S3Error: NoSuchUpload if it does not exist or was created for another key.
     """
+    upload_id = call.target.get("uploadId")
     found = _ID.fullmatch(upload_id)
-    names = path.split("/")[1:-1]
-    if found is None or int(found[1]) > len(names):
-        raise no_upload(upload_id)
-    return f"{at_depth(path, int(found[1]))}/{upload_id}"
+    if found is not None and int(found[1]) in depths(call.path):
+        with suppress(NoSuchPath, NotAFolder):
+            upload = await call.client.stat(f"{at_depth(call.path, int(found[1]))}/{upload_id}")
+            if upload.metadata.get(KEY) == call.target.key:
+                return upload
+    await need_bucket(call)
+    raise no_upload(upload_id)
 
 
 def depths(path: str) -> range:
@@ -65,6 +75,6 @@ def at_depth(path: str, depth: int) -> str:
 def no_upload(upload_id: str) -> S3Error:
     return S3Error(
         "NoSuchUpload",
-        "this upload is not there: it was completed or given up, or it was too old",
+        "this key has no such upload; it may have been completed or aborted, or have expired",
         {"UploadId": upload_id},
     )

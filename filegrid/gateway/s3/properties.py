@@ -9,13 +9,13 @@ entry, :class:`Sums`; it says for how many bytes it holds, since an append keeps
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from email.utils import formatdate
 
 from filegrid.client.stat import Stat
-from filegrid.gateway.s3.checksums import PREFIX
-from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.checksums import PREFIX, type_of
+from filegrid.gateway.s3.errors import S3Error
 from filegrid.http.messages import Headers, as_header, from_header
 from filegrid.protocol.wire.values_pb2 import Attributes
 
@@ -36,19 +36,6 @@ EMPTY_MD5 = "d41d8cd98f00b204e9800998ecf8427e"
 
 KEPT = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
 """Headers that come back as they were sent."""
-
-_HARMLESS: Mapping[str, frozenset[str]] = {
-    "x-amz-acl": frozenset({"private", "bucket-owner-full-control", "bucket-owner-read"}),
-    "x-amz-storage-class": frozenset({"STANDARD"}),
-    "x-amz-tagging": frozenset({""}),
-    "x-amz-server-side-encryption": frozenset(),
-    "x-amz-server-side-encryption-customer-algorithm": frozenset(),
-    "x-amz-object-lock-mode": frozenset(),
-    "x-amz-object-lock-legal-hold": frozenset({"OFF"}),
-    "x-amz-website-redirect-location": frozenset(),
-    "x-amz-write-offset-bytes": frozenset(),
-}
-"""What asks for something that a grid does not do, but for these values, which ask for nothing."""
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 
@@ -101,14 +88,8 @@ def etag_of(stat: Stat) -> str:
 def said_in(headers: Headers) -> Attributes:
     """What a request says of the object that it makes.
 
-    :raises S3Error: where it asks for what is not there, or says too much.
+    :raises S3Error: if the user metadata is too large.
     """
-    for name, harmless in _HARMLESS.items():
-        value = headers.get(name)
-        if value is not None and value not in harmless:
-            raise not_there(f"{name}: {value[:60]}")
-    if any(name.startswith("x-amz-grant-") for name, _ in headers):
-        raise not_there("x-amz-grant-*; 'filegrid grant' says who may do what, which")
     said = Attributes(content_type=from_header(headers.get("content-type") or ""))
     size = 0
     for name, _ in headers:
@@ -149,4 +130,4 @@ def headers_of(stat: Stat, *, with_checksum: bool = False) -> Iterator[tuple[str
     checksum = Sums.of(stat).checksum
     if with_checksum and checksum:
         yield PREFIX + checksum[0], checksum[1]
-        yield f"{PREFIX}type", "COMPOSITE" if "-" in checksum[1] else "FULL_OBJECT"
+        yield f"{PREFIX}type", type_of(checksum)

@@ -101,25 +101,38 @@ async def in_folder(
     return await work()
 
 
-async def make_folder(client: GridClient, path: str, said: Attributes) -> None:
-    """A key that ends with a slash: its folder, and those above it.
+async def make_folder(
+    client: GridClient,
+    path: str,
+    said: Attributes,
+    *,
+    overwrite: bool = True,
+    if_version: int | None = None,
+) -> None:
+    """Store a key that ends with a slash as a folder, creating missing parents.
 
-    :raises NotAFolder: where it is a file.
+    :param overwrite: whether the key may exist already.
+    :param if_version: the version that the folder must have if it exists.
+    :raises NotAFolder: if the path is a file.
     """
     said.metadata[FOLDER] = said.metadata[IMPLICIT] = "1"
-    await in_folder(client, path, lambda: _make_or_describe(client, path, said))
 
+    async def make_or_describe() -> None:
+        try:
+            await make_one(client, path, said)
+        except AlreadyExists:
+            there = await client.stat(path)
+            if not there.is_folder:
+                raise NotAFolder("this is a file", path) from None
+            if FOLDER in there.metadata and not overwrite:
+                raise
+            if if_version not in (None, there.version):
+                raise VersionConflict("the folder was changed concurrently", path) from None
+            if IMPLICIT not in there.metadata:  # it stays without S3, too
+                del said.metadata[IMPLICIT]
+            await _describe(client, there, said)
 
-async def _make_or_describe(client: GridClient, path: str, said: Attributes) -> None:
-    try:
-        await make_one(client, path, said)
-    except AlreadyExists:
-        there = await client.stat(path)
-        if not there.is_folder:
-            raise NotAFolder("this is a file", path) from None
-        if IMPLICIT not in there.metadata:  # it stays without S3, too
-            del said.metadata[IMPLICIT]
-        await _describe(client, there, said)
+    await in_folder(client, path, make_or_describe)
 
 
 async def _describe(client: GridClient, folder: Stat, said: Attributes) -> None:
@@ -146,22 +159,30 @@ def is_key(stat: Stat, key: str) -> bool:
 
 
 async def _make_implicit(client: GridClient, path: str) -> None:
-    """It may be there; where it is a file, what is done in it says so."""
-    with suppress(AlreadyExists):
-        await make_one(client, path, Attributes(metadata={IMPLICIT: "1"}))
+    """Create a folder and its missing parents, marked to be removed with their last key.
+
+    An existing file at `path` is left for the caller's next operation to report.
+    """
+    implicit = Attributes(metadata={IMPLICIT: "1"})
+    try:
+        with suppress(AlreadyExists):
+            await _mkdir(client, path, implicit)
+    except NoSuchPath as error:  # it names the topmost missing folder
+        names = path.split("/")
+        for depth in range(error.subject.count("/"), len(names)):
+            with suppress(AlreadyExists):
+                await _mkdir(client, "/".join(names[: depth + 1]), implicit)
 
 
 async def make_one(client: GridClient, path: str, said: Attributes) -> None:
-    """A folder, and what is missing above it: all but the bucket, which nobody makes by storing
-    something in it."""
+    """Create a folder with these attributes, and its missing parents except for the bucket."""
+    await in_folder(client, path, lambda: _mkdir(client, path, said))
+
+
+async def _mkdir(client: GridClient, path: str, said: Attributes) -> None:
     if path.count("/") == 1:
         raise S3Error("NoSuchBucket", "this bucket is not there", {"BucketName": path[1:]})
-    request = MakeFolder(path=path, attributes=said)
-    try:
-        await client.access.session.change(request, Node)
-    except NoSuchPath:
-        await _make_implicit(client, parent_of(path))
-        await client.access.session.change(request, Node)
+    await client.access.session.change(MakeFolder(path=path, attributes=said), Node)
 
 
 async def tidy(client: GridClient, folder: str) -> None:

@@ -3,16 +3,27 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.gateway.s3.borrowed import size_of
 from filegrid.gateway.s3.buckets import OWNER, need_bucket
 from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.s3.checksums import PREFIX, elements, multipart_type, requested_algorithm
+from filegrid.gateway.s3.conditions import parse_seconds, precondition_failed
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.listings import Names
 from filegrid.gateway.s3.parts import MAX_PARTS
-from filegrid.gateway.s3.places import KEY, TYPE, at_depth, depths, no_upload, upload_folder
+from filegrid.gateway.s3.places import (
+    ALGORITHM,
+    KEY,
+    TYPE,
+    at_depth,
+    depths,
+    find_upload,
+    no_upload,
+)
 from filegrid.gateway.s3.properties import Sums, etag_of, said_in
 from filegrid.gateway.s3.storing import make_one, parent_of, tidy_if_allowed
 from filegrid.gateway.unfinished import begin_upload
@@ -26,38 +37,46 @@ async def create_upload(call: Call) -> Answer:
     if call.target.key.endswith("/"):
         raise S3Error("InvalidArgument", "a key that ends with a slash is a folder")
     said.metadata[KEY] = call.target.key
-    said.metadata[TYPE] = call.request.headers.get("x-amz-checksum-type") or ""
+    algorithm = requested_algorithm(call.request.headers)
+    kind = (call.request.headers.get(f"{PREFIX}type") or "").upper()
+    headers = []
+    if algorithm is not None:
+        kind = multipart_type(algorithm, kind)
+        said.metadata[ALGORITHM] = algorithm
+        headers = [(f"{PREFIX}algorithm", algorithm.upper()), (f"{PREFIX}type", kind)]
+    said.metadata[TYPE] = kind
     await need_bucket(call)
     target, client = call.target, call.client
     tag = f"{client.access.runtime.random.getrandbits(64):016x}"
     folder = await begin_upload(client, call.path, tag, lambda path: make_one(client, path, said))
-    return xml(
+    answer = xml(
         "InitiateMultipartUploadResult",
         {"Bucket": target.bucket, "Key": target.key, "UploadId": folder.rpartition("/")[2]},
     )
+    return replace(answer, headers=[*answer.headers, *headers])
 
 
 async def abort_upload(call: Call) -> Answer:
-    upload_id = call.target.get("uploadId")
-    folder = upload_folder(call.path, upload_id)
+    upload = await find_upload(call)
+    initiated = call.request.headers.get("x-amz-if-match-initiated-time")
+    if initiated is not None and parse_seconds(initiated) != int(upload.mtime):
+        raise precondition_failed()
     try:
-        await call.client.remove(folder, recursive=True, now=True)
+        await call.client.remove(upload.path, recursive=True, now=True)
     except NoSuchPath:
-        raise no_upload(upload_id) from None
-    await tidy_if_allowed(call.client, parent_of(folder))
+        raise no_upload(upload.name) from None
+    await tidy_if_allowed(call.client, parent_of(upload.path))
     return Answer(status=204)
 
 
 async def list_parts(call: Call) -> Answer:
-    target = call.target
-    upload_id = target.get("uploadId")
-    folder = upload_folder(call.path, upload_id)
+    target, upload = call.target, await find_upload(call)
     most = target.number("max-parts", MAX_LISTED, MAX_LISTED)
     marker = target.number("part-number-marker", 0, MAX_PARTS)
     try:
-        found, more = await call.client.list_page(folder, f"{marker:05d}" if marker else "")
+        found, more = await call.client.list_page(upload.path, f"{marker:05d}" if marker else "")
     except NoSuchPath:
-        raise no_upload(upload_id) from None
+        raise no_upload(upload.name) from None
     found = [one for one in found if one.name.isdigit()]  # what else there is comes behind them
     parts = found[:most]
     is_cut = len(found) > most or (more is not None and more.isdigit())
@@ -66,7 +85,8 @@ async def list_parts(call: Call) -> Answer:
         {
             "Bucket": target.bucket,
             "Key": target.key,
-            "UploadId": upload_id,
+            "UploadId": upload.name,
+            **_checksum_choice(upload),
             "PartNumberMarker": marker,
             "NextPartNumberMarker": int(parts[-1].name) if is_cut and parts else None,
             "MaxParts": most,
@@ -79,14 +99,22 @@ async def list_parts(call: Call) -> Answer:
     )
 
 
+def _checksum_choice(upload: Stat) -> dict[str, str]:
+    if ALGORITHM not in upload.metadata:
+        return {}
+    return {
+        "ChecksumAlgorithm": upload.metadata[ALGORITHM].upper(),
+        "ChecksumType": upload.metadata.get(TYPE, ""),
+    }
+
+
 def _describe(part: Stat) -> dict[str, str | int]:
-    checksum = Sums.of(part).checksum
     return {
         "PartNumber": int(part.name),
         "LastModified": iso(part.mtime),
         "ETag": f'"{etag_of(part)}"',
         "Size": size_of(part),
-        **({f"Checksum{checksum[0].upper()}": checksum[1]} if checksum else {}),
+        **elements(Sums.of(part).checksum),
     }
 
 

@@ -52,7 +52,7 @@ class S3Case(GridCase):
         self.operator = self.new_client("operator", role=Role.OPERATOR)
         self.gateway = self.new_client("gateway-1", role=Role.GATEWAY)
         self.callers = Callers(self.gateway)
-        self.s3 = S3(self.gateway, self.callers)
+        self.s3 = S3(self.gateway, self.callers, ["grid.example"])
         self.key = self.run_(self.operator.accounts.add_key("tester"))
         self.run_(self.client.mkdir("/photos"))
 

@@ -44,7 +44,8 @@ def signed(
     :param payload: what is said of the body instead of its SHA-256.
     """
     credentials = Credentials(access_key, secret_key)
-    sent = AWSRequest(method, address(path, query), dict(headers or {}), b"".join(pieces))
+    body = b"".join(pieces) if expires is None else b""  # a link is signed without one
+    sent = AWSRequest(method, address(path, query), dict(headers or {}), body)
     auth: Any
     if expires is None:
         auth = S3SigV4Auth(credentials, "s3", region)

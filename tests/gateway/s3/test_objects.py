@@ -20,6 +20,7 @@ from tests.gateway.s3.case import S3Case
 from tests.grid.case import CHUNK, content
 
 TRAILER = "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
+DELETE_ONE = b"<Delete><Object><Key>key</Key></Object></Delete>"
 
 
 class Stalled(BytesBody):
@@ -341,6 +342,12 @@ class Objects(S3Case):
             self.ask("PUT", "/photos/folder", (), {}, b"1").code, "ExistingObjectIsDirectory"
         )
 
+    def test_deepest_key(self) -> None:
+        """A key with as many folders as its length allows is stored and listed."""
+        key = "a/" * 511 + "k"
+        self.store(key)
+        self.assertEqual(self.keys(), [key])
+
     def test_many(self) -> None:
         """Many are deleted at once, each with its own outcome; what names hold is text."""
         keys = ["a/1", "a/2", "<b>&", "stays"]
@@ -376,6 +383,11 @@ class Objects(S3Case):
             self.ask("GET", "/new/key"),
             self.ask("PUT", "/new/a/key", (), {}, b"1"),
             self.ask("DELETE", "/new"),
+            self.ask("DELETE", "/new/key"),
+            self.ask("DELETE", "/new/key", (), {"if-match": "*"}),
+            self.ask("POST", "/new", [("delete", "")], {}, DELETE_ONE),
+            self.ask("DELETE", "/new/key", [("uploadId", "1-" + "0" * 24)]),
+            self.ask("PUT", "/photos/key", (), {"x-amz-copy-source": "new/key"}),
         ):
             self.assertEqual((got.status, got.code), (404, "NoSuchBucket"))
         self.assertEqual(self.ask("PUT", "/.hidden").code, "InvalidBucketName")
@@ -398,14 +410,14 @@ class Objects(S3Case):
 
     def test_not_there(self) -> None:
         """What is not built says so by its name; who is nobody gets nothing."""
-        for method, path, name, what in [
-            ("GET", "/photos/k", "acl", "GetObjectAcl"),
-            ("PUT", "/photos", "policy", "PutBucketPolicy"),
-            ("PUT", "/photos/k", "tagging", "PutObjectTagging"),
+        for method, path, name in [
+            ("GET", "/photos/k", "acl"),
+            ("PUT", "/photos", "policy"),
+            ("PUT", "/photos/k", "tagging"),
         ]:
             got = self.ask(method, path, [(name, "")])
             self.assertEqual((got.status, got.code), (501, "NotImplemented"))
-            self.assertIn(what, got.text("Message"))
+            self.assertIn(name, got.text("Message"))
         got = self.ask("PUT", "/photos/k", (), {"x-amz-acl": "public-read"}, b"1")
         self.assertEqual(got.status, 501)
         self.assertEqual(self.send(Request(method="GET", target=b"/photos")).code, "AccessDenied")

@@ -7,7 +7,7 @@ from hashlib import md5
 
 from filegrid.client.joint import Joint
 from filegrid.gateway import unfinished
-from filegrid.gateway.s3 import completing
+from filegrid.gateway.s3 import completing, lasting
 from filegrid.gateway.s3.parts import even_chunk_bytes
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.model import DEFAULT_CHUNK_BYTES
@@ -90,7 +90,7 @@ class Uploads(S3Case):
 
     def test_slow(self) -> None:
         """What takes long is answered all the same, with blanks at first."""
-        self.patch(completing, "PATIENCE_SECONDS", 0.0001)
+        self.patch(lasting, "PATIENCE_SECONDS", 0.0001)
         upload = self.begin_upload("slow")
         etag = self.send_part("slow", upload, 1, b"data")
         got = self.complete("slow", upload, [(1, etag)])
