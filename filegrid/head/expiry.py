@@ -10,9 +10,7 @@ from filegrid.head.healing.collector import Collector
 from filegrid.head.log.ledger import Ledger
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.redundancy_scheme import (
-    decode_scheme,
-)
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.protocol.wire import journal_pb2 as journal
 
 PURGED_AT_ONCE = 256

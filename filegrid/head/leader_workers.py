@@ -11,9 +11,11 @@ from filegrid.head.healing.settling import Settling
 from filegrid.head.healing.wholes import Wholes
 from filegrid.head.hot import Hot
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
+from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.deposit import Deposit
 from filegrid.head.servers.hearing import Hearing
 from filegrid.head.servers.reach import Reach
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.term import Term
 from filegrid.head.tickets import Tickets
 from filegrid.head.watches import Watches
@@ -59,40 +61,36 @@ class LeaderWorkers:
             capacity=fleet.capacity,
             collector=collector,
         )
+        writer = ChunkWriter(
+            runtime,
+            fleet,
+            head.pool,
+            min_replicas=settings.grid.min_replicas,
+            new_session=lambda: Deposit(name, propose, term.log_time_ms),
+        )
         self.backups = ScheduledBackups(
             runtime,
             head.backups,
             namespace,
-            fleet,
+            writer,
             head.pool,
             name=name,
             chunk_bytes=settings.grid.chunk_bytes,
-            replication=settings.grid.replication,
-            min_replicas=settings.grid.min_replicas,
+            scheme=decode_scheme(settings.grid.replication),
             interval_seconds=settings.backup.interval_seconds,
             log_time_ms=term.log_time_ms,
-            propose=propose,
             take_back=collector.take_back,
             tell=self.recorder.tell,
         )
-        self.merger = Wholes(
-            runtime,
-            namespace,
-            fleet,
-            min_replicas=settings.grid.min_replicas,
-            deposit=lambda: Deposit(name, propose, term.log_time_ms),
-            ends=ends,
-        )
+        self.merger = Wholes(runtime, namespace, fleet, writer, ends=ends)
         self.flusher = Settling(
             runtime,
             settings.grid,
             namespace,
-            fleet,
-            head.pool,
+            writer,
             voters=lambda: len(head.log.voters),
             level=lambda: head.log.level,
             has_room=term.has_space_for_inline,
-            deposit=lambda: Deposit(name, propose, term.log_time_ms),
             ends=ends,
         )
         self.inline_cache = Hot(namespace, fleet, head.pool, lambda: self.flusher.inline_bytes)

@@ -10,9 +10,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.placement import along, place
 from filegrid.head.servers.reach import Reach
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.redundancy_scheme import (
-    decode_scheme,
-)
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.tickets import Tickets
 from filegrid.model import CLIENTS, Right, SessionId, unique_id
 from filegrid.net.calls import Caller, answers

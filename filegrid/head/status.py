@@ -14,9 +14,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reach import Reach
 from filegrid.head.servers.server import Server
-from filegrid.head.state.redundancy_scheme import (
-    decode_scheme,
-)
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import Standing, View
 from filegrid.head.verdicts import HealthVerdicts
 from filegrid.levels import RELEASES, Level, release_of

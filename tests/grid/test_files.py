@@ -18,7 +18,6 @@ from filegrid.errors import (
 )
 from filegrid.hashing import file_digest
 from filegrid.head.healing.wholes import Wholes
-from filegrid.protocol.wire.chunk_pb2 import Written
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -118,13 +117,13 @@ class WithoutTrash(GridCase):
 
     def test_append_makes_whole_later(self) -> None:
         """Nor where its file has another version before it has its turn."""
-        store = Wholes._store
+        store = Wholes._assemble
 
-        async def slow(wholes: Wholes, *args: Any) -> Written:
+        async def slow(wholes: Wholes, *args: Any) -> Any:
             await wholes._runtime.sleep(5)
             return await store(wholes, *args)
 
-        self.patch(Wholes, "_store", slow)
+        self.patch(Wholes, "_assemble", slow)
         self.grid.advance(3)
         for path in ("/first", "/second"):
             self.put(path, content(CHUNK // 2))

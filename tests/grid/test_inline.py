@@ -23,6 +23,7 @@ from filegrid.errors import (
 )
 from filegrid.head import disk_space
 from filegrid.head.healing import settling
+from filegrid.head.servers import chunk_writer
 from filegrid.head.service import Head
 from filegrid.head.state.schema import Registers
 from filegrid.model import BLOCK_BYTES, Address, Role, digest_of, digest_over
@@ -557,7 +558,7 @@ class Few(InlineCase):
             sent.append(address.host)
             return store(pool, address, *rest)
 
-        self.patch(settling, "store_together", refuse)
+        self.patch(chunk_writer, "store_together", refuse)
         return sent
 
     def test_one_takes_nothing(self) -> None:

@@ -41,7 +41,6 @@ from filegrid.hashing import BlockVerifier
 from filegrid.head import opening
 from filegrid.head.healing.collector import Collector
 from filegrid.head.healing.pruning import Pruning
-from filegrid.head.healing.settling import Settling
 from filegrid.head.log import ledger, shipping, state_work
 from filegrid.head.log.headlog import HeadLog
 from filegrid.head.log.ledger import Ledger
@@ -52,6 +51,7 @@ from filegrid.head.log.upgrade import Upgrade
 from filegrid.head.other_heads import OtherHeads
 from filegrid.head.recovery import survivor
 from filegrid.head.servers.capacity import Capacity
+from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.hearing import Hearing
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.roster import Roster
@@ -544,8 +544,8 @@ def _modes_forgotten(patch: Patch) -> None:
 
 def _settled_too_early(patch: Patch) -> None:
     """Heads let go of short contents once a single chunk server has them."""
-    real = Settling._place
-    patch(Settling, "_place", lambda settling, parcel: real(settling, parcel)[:1])
+    real = ChunkWriter._place_batch
+    patch(ChunkWriter, "_place_batch", lambda *args: real(*args)[:1])
 
 
 def _contents_not_copied(patch: Patch) -> None:

@@ -16,22 +16,21 @@ from itertools import chain
 from twisted.logger import Logger
 
 from filegrid.config import Grid
-from filegrid.errors import Busy, Cancelled, GridError, Unavailable
+from filegrid.errors import Busy, Cancelled, GridError, NoSpace, Unavailable
+from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.deposit import Deposit
-from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.changes import MAX_SETTLED
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import View
 from filegrid.head.state.waiting import Waiting
 from filegrid.head.worker import Worker
-from filegrid.levels import Level, known_by
-from filegrid.model import Address, ChunkId, digest_of
-from filegrid.net.dial import DataPool
-from filegrid.net.parcels import MAX_BYTES, fitting, store_together
+from filegrid.levels import Level
+from filegrid.model import digest_of
+from filegrid.net.parcels import MAX_BYTES, fitting
 from filegrid.net.tasks import Ends, Tasks, gather
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import StoreChunks
-from filegrid.protocol.wire.values_pb2 import SPREAD_HOST, ChunkRef
+from filegrid.protocol.wire.values_pb2 import ChunkRef
 from filegrid.runtime import Runtime
 
 QUIET_SECONDS = 1.0
@@ -57,14 +56,8 @@ COPIED_SECONDS = 0.1
 SESSION_SECONDS = 30.0
 """Where they come all the time: with a session ends what was stored for files that are gone."""
 
-AVOID_SECONDS = 10.0
-"""A chunk server that failed gets nothing for so long; nor do the others, where they are too few:
-what they took would never settle, and lie there until it is collected."""
-
 AGAIN_SECONDS = 2.0
 """After a round in which something could not be stored."""
-
-SILENCE_SECONDS = 8.0
 
 _log = Logger()
 
@@ -75,7 +68,6 @@ class Settling(Worker):
     :param voters: how many heads have a vote.
     :param level: of the log.
     :param has_room: whether the heads' disks and their log have room for contents.
-    :param deposit: makes a session for what is stored.
     :param ends: asked what the work failed with: it reads the state.
     """
 
@@ -84,25 +76,20 @@ class Settling(Worker):
         runtime: Runtime,
         settings: Grid,
         namespace: View,
-        fleet: Fleet,
-        pool: DataPool,
+        writer: ChunkWriter,
         *,
         voters: Callable[[], int],
         level: Callable[[], int],
         has_room: Callable[[], bool],
-        deposit: Callable[[], Deposit],
         ends: Ends,
     ) -> None:
         self._runtime = runtime
         self._settings = settings
         self._namespace = namespace
-        self._roster = fleet.roster
-        self._capacity = fleet.capacity
-        self._pool = pool
+        self._writer = writer
         self._voters = voters
         self._level = level
         self._has_room = has_room
-        self._deposit = deposit
         self._most_replicas = 0
         self._is_stale = True  # what is known of the state: contents and bytes that wait
         self._contents = 0
@@ -113,7 +100,6 @@ class Settling(Worker):
         self._since = math.inf
         self._again_at = -math.inf
         self._wanted: dict[bytes, None] = {}
-        self._avoided: dict[str, float] = {}
         self._tasks = Tasks("settling short contents", ends)
 
     async def stop(self) -> None:
@@ -171,7 +157,7 @@ class Settling(Worker):
         voters = self._voters()
         majority, least = voters // 2 + 1, self._settings.min_replicas
         size = self._backlog_bytes + MAX_BYTES  # what is here already has to go there as well
-        able = [one for one in self._able() if one.name not in self._avoided and one.has_room(size)]
+        able = [one for one in self._writer.batch_candidates() if one.has_room(size)]
         if not self.inline_bytes or len(able) < least or not self._has_room():
             return 0
         return voters if majority >= least else majority
@@ -228,8 +214,7 @@ class Settling(Worker):
             _log.warn("short contents stay with their names: {error}", error=error)
 
     async def _settle_all(self, ends_at: float) -> None:
-        deposit = self._deposit()
-        await deposit.open()
+        deposit = await self._writer.open_session()
         try:
             for page in self._pages():
                 await self._settle(deposit, page)
@@ -281,60 +266,20 @@ class Settling(Worker):
     async def _store(
         self, parcel: _Parcel, failures: list[GridError]
     ) -> list[tuple[Waiting, ChunkRef]]:
-        """Those of a parcel that all their servers have on disk (R16)."""
+        """Write a batch, and return the chunks that all of its servers have on disk (R16)."""
+        first = parcel.waiting[0]
+        scheme = decode_scheme(first.origin.replication)
         try:
-            targets = self._place(parcel)
-        except Unavailable as error:
+            failed = await self._writer.write_batch(
+                scheme, first.spread, parcel.request, parcel.body
+            )
+        except (NoSpace, Unavailable) as error:
             failures.append(error)
             return []
-        failed: set[ChunkId] = set()
-
-        async def send(name: str) -> None:
-            address = Address.parse(self._roster[name].address)
-            try:
-                missing = await store_together(
-                    self._pool, address, parcel.request, parcel.body, SILENCE_SECONDS
-                )
-            except Cancelled:
-                raise
-            except GridError as error:
-                missing = {ChunkId(chunk.id): error for _, chunk in parcel}
-            if missing:
-                parcel.check()
-                self._avoided[name] = self._runtime.clock.seconds() + AVOID_SECONDS
-                failures.append(next(iter(missing.values())))
-                failed.update(missing)
-
-        await gather(send(one.name) for one in targets)
+        if failed:
+            parcel.check()
+            failures.append(next(iter(failed.values())))
         return [(one, chunk) for one, chunk in parcel if chunk.id not in failed]
-
-    def _able(self) -> list[Candidate]:
-        """Those that take small chunks from heads; the first release's do not."""
-        now = self._runtime.clock.seconds()
-        self._avoided = {name: end for name, end in self._avoided.items() if end > now}
-        able = []
-        for one in self._capacity.candidates():
-            link = self._roster[one.name].link
-            if link is not None and known_by(link.peer_hello) >= Level.INLINE:
-                able.append(one)
-        return able
-
-    def _place(self, parcel: _Parcel) -> list[Candidate]:
-        first = parcel.waiting[0]
-        able, replication = self._able(), first.origin.replication
-        least = min(self._settings.min_replicas, replication)
-        if first.spread == SPREAD_HOST:
-            able = [one.apart() for one in able]
-        targets = place(
-            able,
-            replication,
-            chunk_bytes=len(parcel.body),
-            random=self._runtime.random,
-            exclude=self._avoided,
-        )
-        if len(targets) < least:  # where there are enough, repair adds what others lack
-            raise Unavailable("too few chunk servers can take them")
-        return targets
 
 
 class _Parcel:

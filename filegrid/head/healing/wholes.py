@@ -13,27 +13,26 @@ harm, until somebody asks for it.
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
+from functools import partial
 from typing import NamedTuple
 
 from twisted.logger import Logger
 
-from filegrid.errors import Cancelled, ContentCollected, GridError, IntegrityError, Unavailable
+from filegrid.errors import Cancelled, ContentCollected, GridError, Unavailable
+from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.deposit import Deposit
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.servers.server import Server
-from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
-from filegrid.model import Chunk, ChunkId, ContentId, part_ends
+from filegrid.model import Chunk, ChunkId, ContentId, Digest, part_ends
 from filegrid.net.link import Link
 from filegrid.net.tasks import Ends, Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import Assemble, Hop, WriteChunk, Written
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
-from filegrid.protocol.wire.values_pb2 import ChunkRef
 from filegrid.runtime import Runtime
 
 MAX_WAITING = 1000
@@ -46,10 +45,6 @@ KEPT_WHOLE_SECONDS = 3600.0
 
 MAX_KEPT_WHOLE = 10_000
 
-TRIES = 3
-"""For a chunk: each under a new id (R15), its sources in another order, and without the servers
-that failed before."""
-
 ASSEMBLE_SECONDS = 120.0
 """For one chunk; a server that takes longer is given up."""
 
@@ -59,7 +54,6 @@ _log = Logger()
 class Wholes(Worker):
     """One leader's.
 
-    :param deposit: makes a session for what is stored.
     :param ends: asked what the work failed with: it reads the state.
     """
 
@@ -68,18 +62,15 @@ class Wholes(Worker):
         runtime: Runtime,
         namespace: View,
         fleet: Fleet,
+        writer: ChunkWriter,
         *,
-        min_replicas: int,
-        deposit: Callable[[], Deposit],
         ends: Ends,
     ) -> None:
         self._runtime = runtime
         self._namespace = namespace
         self._roster = fleet.roster
-        self._capacity = fleet.capacity
         self._locations = fleet.locations
-        self._min_replicas = min_replicas
-        self._deposit = deposit
+        self._writer = writer
         self._waiting: OrderedDict[_Range, None] = OrderedDict()
         self._kept_whole: OrderedDict[str, float] = OrderedDict()
         self._able_link: Link | None = None  # of a server that was able when it was looked for
@@ -133,8 +124,7 @@ class Wholes(Worker):
 
     async def _work(self) -> None:
         try:
-            deposit = self._deposit()
-            await deposit.open()
+            deposit = await self._writer.open_session()
             while self._waiting:
                 chunks, _ = self._waiting.popitem(last=False)
                 await self._make_whole(deposit, self._as_now(chunks))
@@ -177,76 +167,38 @@ class Wholes(Worker):
         if found is None:
             return
         whole = found._replace(chunk=chunk, content_id=ContentId(content_id), position=index)
-        error = GridError("no try was made")
-        failed: set[str] = set()
-        for _ in range(TRIES):
-            await deposit.renew()
-            targets = self._place(whole, failed)
-            chunk_id = ChunkId(deposit.new_id())
-            try:
-                written = await self._store(chunk_id, whole, targets)
-                self._check(chunk, written, self._least(whole))
-            except Cancelled:
-                raise
-            except GridError as failure:
-                failed.add(targets[0].name)
-                error = failure
-                continue
-            ref = ChunkRef(id=chunk_id, length=chunk.length, digest=chunk.digest)
-            change = journal.MakeWhole(last_part=last, index=index, chunk=ref)
-            await deposit.change(journal.Command(make_whole=change))
-            return
-        raise error
+        origin = self._namespace.origin(whole)
+        for part in chunk.parts:  # later versions may refer to these extents while they exist
+            origin.before.add(start=part.start, chunk_id=part.chunk.id)
+        send = partial(self._assemble, chunk)
+        merged = await self._writer.write(deposit, whole.scheme, origin, chunk.length, send)
+        change = journal.MakeWhole(last_part=last, index=index, chunk=merged.to_wire())
+        await deposit.change(journal.Command(make_whole=change))
 
-    def _place(self, whole: ChunkRecord, failed: set[str]) -> list[Candidate]:
-        length = whole.chunk.length
-        for exclude in (failed, ()):
-            targets = place(
-                self._capacity.candidates(),
-                whole.scheme.replicas,
-                chunk_bytes=length,
-                random=self._runtime.random,
-                exclude=exclude,
-            )
-            if len(targets) >= self._least(whole):
-                return targets
-        raise Unavailable(f"too few chunk servers can take a chunk of {length} bytes")
-
-    async def _store(
-        self, chunk_id: ChunkId, whole: ChunkRecord, targets: Sequence[Candidate]
-    ) -> Written:
-        """Have one of its targets do it, or another server that can."""
+    async def _assemble(
+        self, chunk: Chunk, first: Hop, write: WriteChunk
+    ) -> tuple[Written, Digest]:
+        """Have a server, preferably one in the pipeline, read the extents and write the chunk."""
         able = [*self._able()]
         if not able:
-            raise Unavailable("no chunk server of a later release is there")
-        names = [one.name for one in targets]
+            raise Unavailable("no chunk server supports merging extents")
+        names = [one.server for one in (first, *write.next)]
         server = min(
             able, key=lambda one: names.index(one.name) if one.name in names else len(names)
         )
-        first, *rest = (self._hop(one.name) for one in targets)
-        origin = self._namespace.origin(whole)
-        for part in whole.chunk.parts:  # later versions may name these, as long as they are there
-            origin.before.add(start=part.start, chunk_id=part.chunk.id)
         order = Assemble(
-            order=self._roster.order(server),
-            first=first,
-            write=WriteChunk(
-                chunk_id=chunk_id,
-                origin=origin,
-                next=rest,
-                most_bytes=whole.chunk.length,
-            ),
-            pieces=self._pieces(whole.chunk),
+            order=self._roster.order(server), first=first, write=write, pieces=self._pieces(chunk)
         )
         assert server.link is not None
-        return await server.link.call(order, Written, timeout_seconds=ASSEMBLE_SECONDS)
+        written = await server.link.call(order, Written, timeout_seconds=ASSEMBLE_SECONDS)
+        return written, chunk.digest
 
     def _pieces(self, chunk: Chunk) -> list[Assemble.Piece]:
         pieces = []
         ends = part_ends([part.start for part in chunk.parts], chunk.length)
         for part, end in zip(chunk.parts, ends, strict=True):
             begin = max(0, part.start)
-            sources = [self._hop(name) for name in self._locations.holders(part.chunk)]
+            sources = [self._writer.hop(name) for name in self._locations.holders(part.chunk)]
             self._runtime.random.shuffle(sources)
             pieces.append(
                 Assemble.Piece(
@@ -257,21 +209,6 @@ class Wholes(Worker):
                 )
             )
         return pieces
-
-    def _hop(self, name: str) -> Hop:
-        return Hop(server=name, address=self._roster[name].address)
-
-    def _least(self, whole: ChunkRecord) -> int:
-        """On how many disks it has to be (R16)."""
-        return whole.scheme.write_quorum(self._min_replicas)
-
-    def _check(self, chunk: Chunk, written: Written, least: int) -> None:
-        """:raises GridError: where it is not the chunk, or on too few disks (R16)."""
-        if (written.length, written.digest) != (chunk.length, chunk.digest):
-            raise IntegrityError("its parts do not add up to the chunk")
-        if len(set(written.stored)) < least:
-            why = "; ".join(f"{one.server}: {one.fault.what}" for one in written.failures)
-            raise Unavailable(f"too few chunk servers stored it ({why})")
 
 
 class _Range(NamedTuple):

@@ -14,11 +14,11 @@ from collections.abc import Awaitable, Callable, Sequence
 from twisted.logger import Logger
 
 from filegrid.backup import STORED_AS
-from filegrid.errors import Cancelled, GridError, IntegrityError, NoSpace, Unavailable
+from filegrid.errors import Cancelled, GridError
 from filegrid.head.recovery.backups import Backup, Backups
+from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.deposit import Deposit
-from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.placement import Candidate, place
+from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId, Digest, digest_over
@@ -40,9 +40,6 @@ MAX_CHUNKS = 4096
 BYTES_PER_SECOND = 32 * 1024 * 1024
 """Users' changes go through the same process, and must not wait for a backup."""
 
-TRIES = 3
-"""For a chunk, each under a new id (R15) and without the servers that failed before."""
-
 REPORTED_SECONDS = 1.0
 """Within this the chunk servers have told what they stored."""
 
@@ -55,11 +52,10 @@ _log = Logger()
 class ScheduledBackups(Worker):
     """One leader's.
 
-    :param name: of this head, as which its sessions are opened.
-    :param replication: of the backups' chunks; `min_replicas` must be durable (R16).
+    :param name: this head's name, for events.
+    :param scheme: the redundancy of the backups' chunks.
     :param interval_seconds: between two backups; 0: none is made.
     :param log_time_ms: what the log's own time is now.
-    :param propose: commits a command, applies it, and gives its outcome.
     :param take_back: removes those of these chunks that nothing names.
     :param tell: notes an event.
     :ivar failure: why the last try came to nothing; empty where it did not.
@@ -70,16 +66,14 @@ class ScheduledBackups(Worker):
         runtime: Runtime,
         backups: Backups,
         namespace: View,
-        fleet: Fleet,
+        writer: ChunkWriter,
         pool: DataPool,
         *,
         name: str,
         chunk_bytes: int,
-        replication: int,
-        min_replicas: int,
+        scheme: RedundancyScheme,
         interval_seconds: int,
         log_time_ms: Callable[[], int],
-        propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         take_back: Callable[[Sequence[ChunkId]], Awaitable[None]],
         tell: Callable[[Event.Kind.ValueType, str, str], None],
     ) -> None:
@@ -87,16 +81,13 @@ class ScheduledBackups(Worker):
         self._runtime = runtime
         self._backups = backups
         self._namespace = namespace
-        self._roster = fleet.roster
-        self._capacity = fleet.capacity
+        self._writer = writer
         self._pool = pool
         self._name = name
         self._chunk_bytes = chunk_bytes
-        self._replication = replication
-        self._min_replicas = min(min_replicas, replication)
+        self._scheme = scheme
         self._interval_ms = 1000 * interval_seconds
         self._log_time_ms = log_time_ms
-        self._propose = propose
         self._take_back = take_back
         self._tell = tell
         self._again_ms = 0
@@ -148,8 +139,7 @@ class ScheduledBackups(Worker):
         self.failure = ""
 
     async def _store(self, backup: Backup) -> None:
-        deposit = Deposit(self._name, self._propose, self._log_time_ms)
-        await deposit.open()
+        deposit = await self._writer.open_session()
         tried: list[ChunkId] = []
         try:
             kept = await self._publish(deposit, backup, tried)
@@ -180,7 +170,7 @@ class ScheduledBackups(Worker):
             path=STORED_AS,
             chunk_bytes=chunk_bytes,
             chunk_count=count,
-            replication=self._replication,
+            replication=self._scheme.encode(),
             written_ms=round(self._runtime.wall_seconds() * 1000),
         )
         chunks = []
@@ -194,7 +184,7 @@ class ScheduledBackups(Worker):
             chunks=[chunk.to_wire() for chunk in chunks],
             size=backup.length,
             digest=digest_over(chunk.digest for chunk in chunks),
-            replication=self._replication,
+            replication=self._scheme.encode(),
             chunk_bytes=chunk_bytes,
         )
         keep = journal.KeepBackup(content=content, most=MAX_KEPT)
@@ -210,77 +200,19 @@ class ScheduledBackups(Worker):
         end: int,
         tried: list[ChunkId],
     ) -> Chunk:
-        """Bytes from `start` to before `end` of the backup, on as many servers as must be.
+        """Write the bytes of the backup from `start` up to `end` as one chunk.
 
-        :param tried: where the id of each try is added.
+        :param tried: the chunk id of each attempt is appended to this list.
         """
-        failed: set[str] = set()
-        trouble = GridError("no try was made")
-        for _ in range(TRIES):
-            await deposit.renew()
-            targets = self._place(end - start, failed)
-            chunk_id = ChunkId(deposit.new_id())
-            tried.append(chunk_id)
-            try:
-                written, digest = await self._write(chunk_id, origin, targets, backup, start, end)
-            except Cancelled:
-                raise
-            except GridError as error:
-                failed.add(targets[0].name)
-                trouble = error
-                continue
-            if written.digest != digest or written.length != end - start:
-                failed.add(targets[0].name)
-                trouble = IntegrityError("a chunk server stored other bytes", targets[0].name)
-            elif len(set(written.stored)) < self._min_replicas:
-                failed.update(one.server for one in written.failures)
-                why = "; ".join(f"{one.server}: {one.fault.what}" for one in written.failures)
-                trouble = Unavailable(f"too few chunk servers stored a chunk of it ({why})")
-            else:
-                return Chunk(id=chunk_id, length=end - start, digest=digest)
-        raise trouble
-
-    def _place(self, length: int, failed: set[str]) -> list[Candidate]:
-        candidates = self._capacity.candidates()
-        for exclude in (failed, ()):
-            chosen = place(
-                candidates,
-                self._replication,
-                chunk_bytes=length,
-                random=self._runtime.random,
-                exclude=exclude,
-            )
-            if len(chosen) >= self._min_replicas:
-                return chosen
-        if len(candidates) >= self._min_replicas:
-            raise NoSpace(
-                f"too few chunk servers have room for {length} bytes",
-                advice="add space, or remove files with 'filegrid rm --now'",
-            )
-        raise Unavailable(
-            f"chunk servers that can take a chunk: {len(candidates)}, and {self._min_replicas}"
-            " are needed"
-        )
-
-    async def _write(
-        self,
-        chunk_id: ChunkId,
-        origin: chunk_pb2.ChunkOrigin,
-        targets: Sequence[Candidate],
-        backup: Backup,
-        start: int,
-        end: int,
-    ) -> tuple[chunk_pb2.Written, Digest]:
-        first, *rest = (
-            chunk_pb2.Hop(server=one.name, address=self._roster[one.name].address)
-            for one in targets
-        )
-        request = chunk_pb2.WriteChunk(
-            chunk_id=chunk_id, origin=origin, next=rest, most_bytes=end - start
-        )
 
         async def read(offset: int, length: int) -> bytes:
             await self._runtime.sleep(length / BYTES_PER_SECOND)
             return await self._backups.pread(backup, length, start + offset)
 
-        return await store_chunk(self._pool, Address.parse(first.address), request, read)
+        async def send(
+            first: chunk_pb2.Hop, request: chunk_pb2.WriteChunk
+        ) -> tuple[chunk_pb2.Written, Digest]:
+            tried.append(ChunkId(request.chunk_id))
+            return await store_chunk(self._pool, Address.parse(first.address), request, read)
+
+        return await self._writer.write(deposit, self._scheme, origin, end - start, send)

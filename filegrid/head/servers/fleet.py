@@ -13,9 +13,7 @@ from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.restraint import Restraint
 from filegrid.head.servers.roster import Roster
-from filegrid.head.state.redundancy_scheme import (
-    decode_scheme,
-)
+from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import View
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime

@@ -23,10 +23,7 @@ from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE, Pager, Priority, Scans
 from filegrid.head.servers.spread import Spread
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.redundancy_scheme import (
-    UNREFERENCED,
-    RedundancyScheme,
-)
+from filegrid.head.state.redundancy_scheme import UNREFERENCED, RedundancyScheme
 from filegrid.head.state.view import View
 from filegrid.model import Chunk, ChunkId, SessionId, session_of
 from filegrid.protocol.wire.values_pb2 import ChunkRef

@@ -21,9 +21,7 @@ from filegrid.head.healing.planning import (
 from filegrid.head.servers.deficits import Deficit, Deficits
 from filegrid.head.servers.placement import Candidate
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.redundancy_scheme import (
-    Replicated,
-)
+from filegrid.head.state.redundancy_scheme import Replicated
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, SessionId, unique_id
 
 NOW = 1000.0

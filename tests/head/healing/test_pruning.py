@@ -14,9 +14,7 @@ from filegrid.head.healing.pruning import MAX_LOOKED_AT, Pruning
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.redundancy_scheme import (
-    Replicated,
-)
+from filegrid.head.state.redundancy_scheme import Replicated
 from filegrid.model import ContentId
 from tests.head.entries import chunk
 

@@ -6,9 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.servers.deficits import Deficit, Deficits, Held
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.redundancy_scheme import (
-    Replicated,
-)
+from filegrid.head.state.redundancy_scheme import Replicated
 from filegrid.model import ContentId
 from tests.head.entries import chunk
 

@@ -7,9 +7,7 @@ from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE
-from filegrid.head.state.redundancy_scheme import (
-    Replicated,
-)
+from filegrid.head.state.redundancy_scheme import Replicated
 from tests.head.entries import TRASH_MS, NamespaceTestCase
 
 
