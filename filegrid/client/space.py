@@ -24,23 +24,35 @@ class Weighed:
 
 
 async def weigh(client: GridClient, path: str, depth: int) -> AsyncIterator[Weighed]:
-    """What is in a folder, each with all that is below it: as deep as `depth`, what is in a folder
-    before the folder itself."""
+    """Yield the entries below a folder with their totals, down to `depth` levels.
+
+    A folder follows its contents.
+    """
+    listings = [_listing(client, path)]  # not recursion: trees can be thousands of folders deep
+    folders: list[Weighed] = []
+    while listings:
+        one = await anext(listings[-1], None)
+        if one is None:
+            listings.pop()
+            if folders:
+                yield folders.pop()
+        elif one.entry.is_folder and len(listings) < depth:
+            folders.append(one)
+            listings.append(_listing(client, one.entry.path))
+        else:
+            yield one
+
+
+async def _listing(client: GridClient, path: str) -> AsyncIterator[Weighed]:
     after, more = "", True
     while more:
         request = wire.List(path=findable(path), after=after, with_totals=True)
-        page = await client.context.session.call(request, wire.Listing)
+        page = await client.access.session.call(request, wire.Listing)
         for number, node in enumerate(page.nodes):
             entry = Stat.from_wire(node)
-            if entry.is_folder and depth > 1:
-                async for one in weigh(client, entry.path, depth - 1):
-                    yield one
-            if page.totals:
-                total = page.totals[number]
-                yield Weighed(entry=entry, files=total.files, bytes=total.bytes)
-            else:  # an older head does not say it
-                found = await usage(client, entry.path)
-                yield Weighed(entry=entry, files=found.files, bytes=found.bytes)
+            # An older head sends no totals.
+            total = page.totals[number] if page.totals else await usage(client, entry.path)
+            yield Weighed(entry=entry, files=total.files, bytes=total.bytes)
             after = entry.name
         more = page.more
 
