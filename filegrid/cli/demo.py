@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import os
+import random
 import shutil
 import signal
-import sysconfig
 import tempfile
 import threading
 import time
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 _MIB = 1024 * 1024
 _BIG_BYTES = 64 * _MIB
-_MAX_SMALL_FILES = 40
+_SMALL_FILES = 40
+_MAX_SMALL_BYTES = 64 * 1024
 _PATIENCE_SECONDS = 30.0
 
 _SETTINGS = {
@@ -102,10 +103,10 @@ class _Demo:
                 self._meanwhile(
                     lambda: client.put(str(big), "/big.bin"), lambda: self._grid.kill(_VICTIM)
                 )
-            with self._step(f"Upload {len(small)} modules of the Python library"):
-                client.mkdir("/python")
+            with self._step(f"Upload {len(small)} small files"):
+                client.mkdir("/small")
                 for file in small:
-                    client.put(str(file), f"/python/{file.name}")
+                    client.put(str(file), f"/small/{file.name}")
             self._download(client, big, small)
             self._heal(client)
         with self._step("Stop the grid"):
@@ -124,25 +125,36 @@ class _Demo:
         with open(big, "wb") as file:
             for _ in range(_BIG_BYTES // _MIB):
                 file.write(os.urandom(_MIB))
-        library = Path(sysconfig.get_path("stdlib"))
-        return big, sorted(library.glob("*.py"))[:_MAX_SMALL_FILES]
+        small = [self._local / f"small-{number}.bin" for number in range(_SMALL_FILES)]
+        for path in small:
+            path.write_bytes(os.urandom(random.randint(1, _MAX_SMALL_BYTES)))
+        return big, small
 
     def _download(self, client: Any, big: Path, small: list[Path]) -> None:
         copy = self._local / "copy"
         copy.mkdir()
-        leader = client.status()["leader"]
+        leader = self._leader(client)
         with self._step(f"Download, and {leader}, which leads, is killed meanwhile") as say:
             self._meanwhile(
                 lambda: client.get("/big.bin", str(copy / big.name)),
                 lambda: self._grid.kill(leader),
             )
             for file in small:
-                client.get(f"/python/{file.name}", str(copy / file.name))
-            say(f"{client.status()['leader']} was elected and leads now")
+                client.get(f"/small/{file.name}", str(copy / file.name))
+            say(f"{self._leader(client, other_than=leader)} was elected and leads now")
         with self._step(f"Compare all {len(small) + 1} files byte for byte"):
             for file in (big, *small):
                 if not cmp(file, copy / file.name, shallow=False):
                     raise IntegrityError("came back different", file.name)
+
+    def _leader(self, client: Any, other_than: str | None = None) -> str:
+        """Wait until a head leads, and return its name. The status names none in an election."""
+        deadline_at = time.monotonic() + _PATIENCE_SECONDS
+        while (leader := client.status()["leader"]) in (None, other_than):
+            if time.monotonic() > deadline_at:
+                raise DeadlineExceeded(f"no head was elected within {_PATIENCE_SECONDS:g} seconds")
+            time.sleep(0.1)
+        return str(leader)
 
     def _heal(self, client: Any) -> None:
         with self._step(f"Heal: what {_VICTIM} held is made anew on the others") as say:

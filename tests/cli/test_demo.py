@@ -7,15 +7,16 @@ import tempfile
 import threading
 from contextlib import redirect_stderr, redirect_stdout
 from pathlib import Path
+from unittest.mock import Mock
 
 from rich.console import Console
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli import local_grid
+from filegrid.cli import demo, local_grid
 from filegrid.cli.demo import _Demo
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.cli.main import run
-from filegrid.errors import NoSpace, Unavailable
+from filegrid.errors import DeadlineExceeded, NoSpace, Unavailable
 
 
 class CleanUpTests(SynchronousTestCase):
@@ -70,3 +71,28 @@ class MeanwhileTests(SynchronousTestCase):
             raise NoSpace("full")
 
         self.assertRaises(NoSpace, self.demo()._meanwhile, transfer, lambda: None)
+
+
+class ReportTests(SynchronousTestCase):
+    """The facts that the demo prints."""
+
+    def setUp(self) -> None:
+        self.demo = _Demo(Console(file=io.StringIO()), LocalGrid("nowhere"), Path(self.mktemp()))
+
+    def test_waits_for_new_leader(self) -> None:
+        client = Mock()
+        client.status.side_effect = [{"leader": name} for name in ("head-1", None, "head-2")]
+        self.assertEqual(self.demo._leader(client, other_than="head-1"), "head-2")
+
+    def test_no_leader(self) -> None:
+        self.patch(demo, "_PATIENCE_SECONDS", 0)
+        client = Mock(status=lambda: {"leader": None})
+        self.assertRaises(DeadlineExceeded, self.demo._leader, client)
+
+    def test_makes_its_own_files(self) -> None:
+        """The stand-alone executable has no source files that it could upload."""
+        self.patch(demo, "_BIG_BYTES", 0)
+        self.demo._local.mkdir(parents=True)
+        _, small = self.demo._make_files()
+        self.assertEqual([file.parent for file in small], [self.demo._local] * 40)
+        self.assertTrue(all(file.stat().st_size for file in small))
