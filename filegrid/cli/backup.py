@@ -15,7 +15,11 @@ from filegrid.cli.output import human_bytes, print_json
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @as_json
 def backup(file: Path, as_json: bool) -> None:
-    """Save a backup of the grid's metadata (names, not contents) in FILE, at any time."""
+    """Save a backup of the grid's metadata in FILE, at any time.
+
+    The backup can also contain, unencrypted, the data of recently written small files (up to
+    grid.inline_bytes). The data of larger files is never included.
+    """
     with open_grid() as grid:
         made = grid.backup(file)
     if as_json:

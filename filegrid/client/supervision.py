@@ -161,7 +161,8 @@ class Supervision:
     async def backup(self, target: str | os.PathLike[str]) -> BackedUp:
         """Copy the grid's metadata, as it is at one moment, into a local file; for operators.
 
-        The file appears whole and checked, or not at all.
+        The file appears whole and checked, or not at all. It includes the data of inline files that
+        have not been flushed to the chunk servers yet.
 
         :raises NotPermitted: where the certificate is not an operator's, or the file cannot be
             written.
