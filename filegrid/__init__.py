@@ -38,31 +38,72 @@ from filegrid.errors import (
 )
 
 if TYPE_CHECKING:
-    from filegrid.client.blocking import Grid
+    from filegrid.client import (
+        BackedUp,
+        BlockingWatch,
+        Capacity,
+        Change,
+        FolderPolicy,
+        Grant,
+        Grid,
+        GridEditor,
+        GridReader,
+        GridWriter,
+        KeyPage,
+        Share,
+        Stat,
+        Synced,
+        Trashed,
+    )
+else:
+
+    def __getattr__(name: str) -> object:
+        """Import the client's types on first use: the services and the command do not need them."""
+        if name not in __all__:
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        from filegrid import client
+
+        return getattr(client, name)
+
 
 __version__ = "0.2.0"
 
 __all__ = [
     "AlreadyExists",
+    "BackedUp",
+    "BlockingWatch",
     "Busy",
     "Cancelled",
+    "Capacity",
+    "Change",
     "ContentCollected",
     "DeadlineExceeded",
     "DiskFailed",
     "FolderNotEmpty",
+    "FolderPolicy",
+    "Grant",
+    "Grid",
+    "GridEditor",
     "GridError",
+    "GridReader",
+    "GridWriter",
     "HistoryGone",
     "IntegrityError",
     "InternalError",
     "InvalidPath",
     "InvalidRequest",
     "IsAFolder",
+    "KeyPage",
     "NoSpace",
     "NoSuchPath",
     "NotAFolder",
     "NotPermitted",
     "OutcomeUnknown",
+    "Share",
     "SourceChanged",
+    "Stat",
+    "Synced",
+    "Trashed",
     "Unavailable",
     "UnsupportedVersion",
     "VersionConflict",

@@ -6,6 +6,8 @@ import os
 from collections.abc import Mapping
 
 from filegrid.client.paths import AnyPath, text_of
+from filegrid.client.stat import Stat
+from filegrid.errors import InvalidRequest
 from filegrid.model import check_metadata
 from filegrid.protocol.wire.values_pb2 import Attributes
 
@@ -32,6 +34,31 @@ def merged_with_local(info: os.stat_result, attributes: Attributes | None) -> At
     if attributes is not None:
         merged.MergeFrom(attributes)
     return merged
+
+
+def updated(
+    stat: Stat,
+    mode: int | None,
+    modified_ns: int | None,
+    changed_ns: int | None,
+    content_type: str | None,
+    metadata: Mapping[str, str] | None,
+) -> Attributes:
+    """Return the attributes of `stat`, with each value that is not None replaced.
+
+    :raises InvalidRequest: if a number does not fit its field.
+    """
+    attributes = stat.attributes()
+    try:
+        attributes.MergeFrom(Attributes(mode=mode, modified_ns=modified_ns, changed_ns=changed_ns))
+    except ValueError:
+        raise InvalidRequest("the mode or a time is out of range", stat.path) from None
+    if content_type is not None:
+        attributes.content_type = content_type
+    if metadata is not None:
+        attributes.ClearField("metadata")
+        attributes.metadata.update(metadata)
+    return attributes
 
 
 def of_words(

@@ -10,8 +10,9 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, overload
 
 from filegrid.client.backup import BackedUp
+from filegrid.client.capacity import Capacity
 from filegrid.client.content import Content
-from filegrid.client.file import GridReader, GridWriter
+from filegrid.client.file import GridEditor, GridReader, GridWriter
 from filegrid.client.grants import Grant
 from filegrid.client.grid import GridClient, Mode
 from filegrid.client.local import local_errors, read_piece, write_all
@@ -225,6 +226,19 @@ class Grid:
             return GridReader(self.runner, opened)
         return GridWriter(self.runner, opened, text_of(path), mode)
 
+    def edit(self, path: AnyPath) -> GridEditor:
+        """Open an existing file for reads and writes at any offset, like mode ``r+b``.
+
+        Closing the file publishes the changes, and uploads only the chunks that they touch::
+
+            with grid.edit("/disk.img") as file:
+                file.seek(512)
+                file.write(b"new label")
+
+        :raises NoSuchPath, IsAFolder: if `path` is not a file.
+        """
+        return GridEditor(self.runner, self.runner.run(lambda: self.client.edit(path)))
+
     # Names
 
     def stat(self, path: AnyPath) -> Stat:
@@ -260,6 +274,40 @@ class Grid:
     def mkdir(self, path: AnyPath, *, parents: bool = False) -> Stat:
         """Make a folder; with `parents` those above it too, and be content where it exists."""
         return self.runner.run(lambda: self.client.mkdir(path, parents=parents))
+
+    def symlink(self, target: AnyPath, path: AnyPath, *, overwrite: bool = False) -> Stat:
+        """Create a symbolic link at `path` that points to `target`, like :func:`os.symlink`.
+
+        :raises AlreadyExists: if `path` exists and `overwrite` is false.
+        """
+        return self.runner.run(lambda: self.client.symlink(target, path, overwrite=overwrite))
+
+    def set_attributes(
+        self,
+        path: AnyPath | Stat,
+        *,
+        mode: int | None = None,
+        modified_ns: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+    ) -> Stat:
+        """Change attributes without touching the content. An attribute that is None is kept.
+
+        :param path: a path, or a :class:`Stat` to change only that version.
+        :param mode: the nine permission bits.
+        :param modified_ns: the modification time, in nanoseconds since 1970.
+        :param metadata: replaces all metadata; at most 8 KiB.
+        :raises VersionConflict: if `path` is a :class:`Stat` that is out of date.
+        """
+        return self.runner.run(
+            lambda: self.client.set_attributes(
+                path,
+                mode=mode,
+                modified_ns=modified_ns,
+                content_type=content_type,
+                metadata=metadata,
+            )
+        )
 
     def copy(
         self, source: AnyPath, target: AnyPath, *, overwrite: bool = False, **choices: Any
@@ -332,6 +380,10 @@ class Grid:
     def status(self) -> dict[str, Any]:
         """The state of the grid, as `filegrid status --json` prints it."""
         return self.runner.run(self.client.status)
+
+    def capacity(self, path: AnyPath = "/") -> Capacity:
+        """Return the total and free space for files in a folder, after replication and quotas."""
+        return self.runner.run(lambda: self.client.capacity(path))
 
     def events(self) -> dict[str, Any]:
         """As :meth:`filegrid.client.grid.GridClient.events`."""

@@ -386,6 +386,12 @@ async def stored_manifest(client: GridClient, stat: Stat) -> Manifest:
     return manifest
 
 
+async def good_replicas(client: GridClient, stat: Stat) -> AsyncIterator[list[str]]:
+    """Yield, for each stored chunk of a file, the servers that have a good replica of it."""
+    async for placed in (await stored_manifest(client, stat)).all_stored():
+        yield [one.server for one in placed.replicas if one.state == head_pb2.REPLICA_STATE_GOOD]
+
+
 async def inspect_file(client: GridClient, stat: Stat) -> list[tuple[Placed, list[Checked]]]:
     """All that is stored of a file and where their replicas lie, as their own servers say."""
     manifest = await stored_manifest(client, stat)

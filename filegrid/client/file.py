@@ -11,6 +11,7 @@ from types import TracebackType
 from typing import Any
 
 from filegrid.client.content import Content
+from filegrid.client.editor import FileEditor
 from filegrid.client.payload import flat
 from filegrid.client.runner import Runner
 from filegrid.client.stat import Stat
@@ -56,13 +57,7 @@ class GridReader(io.RawIOBase):
         return self._window_at + self._window.tell()
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        offset = operator.index(offset)
-        bases = {io.SEEK_SET: 0, io.SEEK_CUR: self.tell(), io.SEEK_END: self.stat.size}
-        if whence not in bases:
-            raise ValueError(f"whence is 0, 1 or 2, not {whence!r}")
-        at = bases[whence] + offset
-        if at < 0:
-            raise ValueError("a position is not negative")
+        at = _position(offset, whence, self.tell(), self.stat.size)
         if 0 <= at - self._window_at <= len(self._window_data):
             self._window.seek(at - self._window_at)
         else:
@@ -263,3 +258,117 @@ class GridWriter(io.RawIOBase):
             except BaseException as error:
                 self._error = error
                 raise
+
+
+class GridEditor(io.RawIOBase):
+    """An existing file, open for reading and writing at any offset.
+
+    The changes appear as a new version when the file is closed. If its `with` block ends in an
+    exception, or it is never closed, the unpublished changes are discarded.
+    :class:`~filegrid.client.FileEditor` says when changes are published early.
+
+    :ivar published: the state of the file, once it is closed.
+    """
+
+    mode = "r+b"
+
+    def __init__(self, runner: Runner, editor: FileEditor) -> None:
+        super().__init__()
+        self.name = editor.path
+        self.published: Stat | None = None
+        self._runner = runner
+        self._editor = editor
+        self._at = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def writable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return True
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
+        self._check_open()
+        self._at = _position(offset, whence, self._at, self._editor.stat.size)
+        return self._at
+
+    def readinto(self, buffer: Any) -> int:
+        self._check_open()
+        view = memoryview(buffer).cast("B")
+        data = self._runner.run(lambda: self._editor.read(self._at, len(view)))
+        view[: len(data)] = data
+        self._at += len(data)
+        return len(data)
+
+    def readall(self) -> bytes:
+        return self.read(max(0, self._editor.stat.size - self._at))
+
+    def write(self, data: Any) -> int:
+        self._check_open()
+        copy = bytes(memoryview(data))  # a worker thread may outlive an interrupted call
+        if copy:
+            self._runner.run(lambda: self._editor.write(copy, self._at))
+        self._at += len(copy)
+        return len(copy)
+
+    def truncate(self, size: int | None = None) -> int:
+        self._check_open()
+        length = self._at if size is None else operator.index(size)
+        self._runner.run(lambda: self._editor.truncate(length))
+        return length
+
+    def close(self) -> None:
+        """Publish the changes.
+
+        :raises VersionConflict: if another client has changed the file since it was opened.
+        """
+        if self.closed:
+            return
+        try:
+            self._runner.run(self._editor.publish)
+            self.published = self._editor.stat
+        finally:
+            self.abort()
+
+    def abort(self) -> None:
+        """Close the file and discard the unpublished changes."""
+        if not self.closed:
+            super().close()
+            self._runner.run(self._editor.close)
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        if error is None:
+            self.close()
+        else:
+            self.abort()
+
+    def __del__(self) -> None:
+        if self.closed:
+            return
+        super().close()
+        message = f"{self.name} was not closed, so its changes were discarded"
+        warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+        with suppress(Exception):
+            self._runner.post(self._editor.close)
+
+    def _check_open(self) -> None:
+        if self.closed:
+            raise ValueError("I/O operation on closed file")
+
+
+def _position(offset: int, whence: int, current: int, size: int) -> int:
+    """Return the position that a call to `seek` asks for."""
+    bases = {io.SEEK_SET: 0, io.SEEK_CUR: current, io.SEEK_END: size}
+    if whence not in bases:
+        raise ValueError(f"whence is 0, 1 or 2, not {whence!r}")
+    at = bases[whence] + operator.index(offset)
+    if at < 0:
+        raise ValueError("a position is not negative")
+    return at

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, TypeAlias, overload
 
@@ -20,6 +21,7 @@ from filegrid.client.content import Content, open_content
 from filegrid.client.context import Context
 from filegrid.client.copying import copy_folder
 from filegrid.client.digests import DigestCache
+from filegrid.client.editor import FileEditor
 from filegrid.client.joint import Joint
 from filegrid.client.key_session import KeySession
 from filegrid.client.naming import Names
@@ -42,7 +44,7 @@ from filegrid.net.dial import CONNECT_SECONDS, DataPool
 from filegrid.net.reactor import end_runtime, make_runtime
 from filegrid.net.renewal import Renewal, renews_itself
 from filegrid.protocol.hello import hello_of
-from filegrid.protocol.wire.joining_pb2 import Renewed
+from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Bytes, Runtime
 
 if TYPE_CHECKING:
@@ -102,6 +104,19 @@ class GridClient(Names, Supervision):
     def access(self) -> Context:
         """The earlier name of :attr:`context`."""
         return self.context
+
+    @property
+    def runtime(self) -> Runtime:
+        """The clock, threads and randomness that this client uses."""
+        return self.context.runtime
+
+    def limit_spool(self, max_bytes: int) -> None:
+        """Limit the memory in which all streamed uploads together hold unsent data."""
+        self.context.spool.bound(max_bytes)
+
+    async def renew_certificate(self, request: Renew) -> Renewed:
+        """Ask the heads for a new certificate, for a service that manages its own credentials."""
+        return await self.context.session.call(request, Renewed)
 
     @classmethod
     async def connect(
@@ -413,6 +428,33 @@ class GridClient(Names, Supervision):
     async def open_read(self, path: AnyPath) -> Content:
         """The version that the file has now; it stays this version (R19)."""
         return await open_content(self.context, findable(path))
+
+    def open_version(self, stat: Stat) -> Content:
+        """Open the version that `stat` describes, whatever has happened to its path since.
+
+        Reading raises ContentCollected if that version has been purged.
+        """
+        return Content(self.context, stat)
+
+    async def edit(self, path: AnyPath) -> FileEditor:
+        """Open an existing file for changes at any offset. Only changed chunks are uploaded.
+
+        For example::
+
+            editor = await client.edit("/disk.img")
+            try:
+                await editor.write(b"new label", 512)
+                await editor.publish()
+            finally:
+                await editor.close()
+
+        :raises NoSuchPath, IsAFolder: if `path` is not a file.
+        """
+        content = await self.open_read(path)
+        path = content.stat.path
+        if content.stat.kind != "file":
+            raise InvalidRequest("a symbolic link cannot be edited", path)
+        return FileEditor(self, path, content, partial(self.capacity, path))
 
     async def read_bytes(self, path: AnyPath, offset: int = 0, length: int | None = None) -> bytes:
         """The bytes from `offset` on, up to `length` or to the end of the file."""

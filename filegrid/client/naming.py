@@ -2,23 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator
+import os
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.conditions import version_wanted
+from filegrid.client.attributes import updated
+from filegrid.client.conditions import need, version_wanted
 from filegrid.client.content import Content, look_up
 from filegrid.client.context import Context
 from filegrid.client.paths import AnyPath, findable, normal, text_of
 from filegrid.client.stat import KeyPage, Stat, Trashed
 from filegrid.client.walk import Walk
 from filegrid.client.watch import Change, Watch
+from filegrid.client.writer import FileWriter
+from filegrid.errors import InvalidRequest, VersionConflict
+from filegrid.levels import Level
 from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.protocol.wire.history_pb2 import GetHistory, History
+from filegrid.protocol.wire.values_pb2 import Attributes
 
 LIST_PAGE = 1000
 """Names in one answer; a page is one moment, a whole listing is not."""
+
+MAX_ATTRIBUTE_ATTEMPTS = 5
+"""How often `set_attributes` rereads a path that other clients keep changing."""
 
 
 class Names:
@@ -114,13 +123,80 @@ class Names:
         finally:
             walk.close()
 
-    async def mkdir(self, path: AnyPath, *, parents: bool = False) -> Stat:
-        """Make a folder.
+    async def can_list_all(self, path: AnyPath) -> bool:
+        """Return whether the caller's permissions let a listing show everything in a folder.
 
-        :param parents: make those above it too, and be content where it exists.
+        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
         """
-        request = values_pb2.MakeFolder(path=normal(path), parents=parents)
+        request = head_pb2.List(path=findable(path), limit=1)
+        return not (await self.context.session.call(request, head_pb2.Listing)).in_part
+
+    async def mkdir(
+        self, path: AnyPath, *, parents: bool = False, attributes: Attributes | None = None
+    ) -> Stat:
+        """Create a folder.
+
+        :param parents: also create missing parents, and accept a folder that exists already.
+        :param attributes: the mode, time, content type and metadata of the new folder.
+        :raises AlreadyExists: if the path exists.
+        """
+        request = values_pb2.MakeFolder(path=normal(path), parents=parents, attributes=attributes)
         return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
+
+    async def symlink(self, target: AnyPath, path: AnyPath, *, overwrite: bool = False) -> Stat:
+        """Create a symbolic link at `path` that points to `target`, like :func:`os.symlink`.
+
+        :param target: stored as given; it need not exist.
+        :raises AlreadyExists: if `path` exists and `overwrite` is false.
+        :raises UnsupportedVersion: if a head runs a release without links.
+        """
+        path, link = normal(path), os.fsencode(text_of(target))
+        if not link:
+            raise InvalidRequest("the target of a link must not be empty", path)
+        await need(self.context.session, Level.ATTRIBUTES)
+        writer = FileWriter(
+            context=self.context, path=path, overwrite=overwrite, attributes=Attributes(link=link)
+        )
+        return await writer.from_bytes(b"")
+
+    async def set_attributes(
+        self,
+        path: AnyPath | Stat,
+        *,
+        mode: int | None = None,
+        modified_ns: int | None = None,
+        changed_ns: int | None = None,
+        content_type: str | None = None,
+        metadata: Mapping[str, str] | None = None,
+    ) -> Stat:
+        """Change attributes of a file, link or folder without touching its content.
+
+        An attribute that is None keeps its value. If nothing differs, no change is sent.
+
+        :param path: a path, or a :class:`Stat` to change only that version.
+        :param mode: the nine permission bits.
+        :param modified_ns: the modification time, in nanoseconds since 1970.
+        :param changed_ns: the ctime that mounts show; if None, the time of this change.
+        :param metadata: replaces all metadata; at most 8 KiB.
+        :returns: the new state.
+        :raises VersionConflict: if `path` is a :class:`Stat` that is out of date, or the path
+            changed during each of five attempts.
+        :raises InvalidRequest: if a value is out of range.
+        """
+        for _ in range(MAX_ATTRIBUTE_ATTEMPTS):
+            stat = path if isinstance(path, Stat) else await self.stat(path)
+            attributes = updated(stat, mode, modified_ns, changed_ns, content_type, metadata)
+            if attributes == stat.attributes():
+                return stat
+            request = values_pb2.SetAttributes(
+                path=stat.path, attributes=attributes, base_version=stat.version
+            )
+            try:
+                return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
+            except VersionConflict:
+                if isinstance(path, Stat):
+                    raise
+        raise VersionConflict("the path keeps being changed concurrently", stat.path)
 
     async def rename(
         self,
@@ -155,6 +231,8 @@ class Names:
         recursive: bool = False,
         now: bool = False,
         if_version: int | None = None,
+        if_no_files: bool = False,
+        if_plain: bool = False,
     ) -> None:
         """Remove a file or an empty folder.
 
@@ -162,11 +240,22 @@ class Names:
         :param now: without keeping it in the trash.
         :param if_version: only if it still has this version, of :attr:`Stat.version`. That of a
             folder does not change with what is in it.
+        :param if_no_files: with `recursive`, raise FolderNotEmpty if there is a file at any depth.
+        :param if_plain: raise InvalidRequest if the folder has a policy, a grant or a share link.
         :raises VersionConflict: where it has another by now.
         """
         session, path = self.context.session, normal(path)
         wanted = await version_wanted(session, if_version, path)
-        request = values_pb2.Remove(path=path, recursive=recursive, now=now, if_version=wanted)
+        if if_no_files or if_plain:
+            await need(session, Level.RIGHTS)
+        request = values_pb2.Remove(
+            path=path,
+            recursive=recursive,
+            now=now,
+            if_version=wanted,
+            if_no_file=if_no_files,
+            if_plain=if_plain,
+        )
         await session.change(request, Done)
 
     def watch(self, path: AnyPath = "/", since: int | None = None, *, follow: bool = True) -> Watch:

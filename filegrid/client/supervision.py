@@ -5,18 +5,21 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.task import deferLater
 
 from filegrid.client.backup import BackedUp, back_up
+from filegrid.client.capacity import Capacity, capacity_of
+from filegrid.client.conditions import need
 from filegrid.client.context import Context
 from filegrid.client.forecast import forecast
 from filegrid.client.grants import Grant, list_grants, right_of, set_grant
 from filegrid.client.paths import AnyPath, findable, normal
 from filegrid.client.shares import WEEK_SECONDS, Share, list_shares, remove_share, share
-from filegrid.client.stat import FolderPolicy
+from filegrid.client.stat import MILLISECONDS, FolderPolicy
 from filegrid.client.status import drain_document, event_document, status_document
+from filegrid.levels import Level
 from filegrid.model import Right
 from filegrid.protocol.wire import backup_pb2, head_pb2, health_pb2, replication_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
@@ -24,6 +27,15 @@ from filegrid.protocol.wire.frame_pb2 import Done
 LEADERLESS_TRIES = 5
 LEADERLESS_SECONDS = 0.1
 """Between two. Within a few of them a head that was away hears who leads."""
+
+
+class GridSettings(NamedTuple):
+    """The defaults that apply where neither the caller nor a folder's policy says otherwise."""
+
+    chunk_bytes: int
+    replication: int
+    level: int
+    """The feature level that all heads were last known to support; see :mod:`filegrid.levels`."""
 
 
 class Supervision:
@@ -113,6 +125,30 @@ class Supervision:
         await remove_share(self.context.session, share_id)
 
     # The grid
+
+    async def settings(self) -> GridSettings:
+        """Return the grid-wide defaults. They come with the session, so this is usually free."""
+        session = await self.context.session.opened()
+        return GridSettings(session.chunk_bytes, session.replication, session.log_level)
+
+    async def require_level(self, level: Level) -> None:
+        """Wait until the heads have agreed that all of them support a feature level.
+
+        :raises UnsupportedVersion: if a head runs an older release; the error names that head.
+        """
+        await need(self.context.session, level)
+
+    async def capacity(self, path: AnyPath = "/") -> Capacity:
+        """Return the total and free space for files in a folder, after replication and quotas."""
+        path, session = findable(path), self.context.session
+        replication = (await session.opened()).replication
+        status = await session.call(head_pb2.GetStatus(), head_pb2.Status)
+        return capacity_of(path, replication, status.chunk_servers, await self.policies())
+
+    async def head_time(self) -> float:
+        """Return the wall clock of the head that answers, in seconds since 1970."""
+        status = await self.context.session.call(head_pb2.GetStatus(), head_pb2.Status)
+        return status.wall_ms / MILLISECONDS
 
     async def status(self) -> dict[str, Any]:
         """The state of the grid, as `filegrid status --json` prints it."""

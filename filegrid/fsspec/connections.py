@@ -9,7 +9,7 @@ import os
 import threading
 from pathlib import Path
 
-from filegrid.client.blocking import Grid, connect
+from filegrid.client import Grid, connect
 
 _grids: dict[tuple[Path, float | None], Grid] = {}
 _connecting = threading.Lock()

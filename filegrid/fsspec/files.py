@@ -7,10 +7,7 @@ from typing import Any, Protocol
 
 from fsspec.spec import AbstractBufferedFile
 
-from filegrid.client.blocking import Grid
-from filegrid.client.content import Content
-from filegrid.client.file import GridReader, GridWriter
-from filegrid.client.stat import Stat
+from filegrid.client import Content, Grid, GridReader, GridWriter, Stat
 
 
 class OfGrid(Protocol):
@@ -35,7 +32,7 @@ class ReadFile(GridReader):
 
 
 def _opened_again(fs: OfGrid, stat: Stat, at: int) -> ReadFile:
-    file = ReadFile(fs, Content(fs.grid.client.context, stat))
+    file = ReadFile(fs, fs.grid.client.open_version(stat))
     file.seek(at)
     return file
 

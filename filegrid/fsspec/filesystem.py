@@ -13,9 +13,7 @@ from fsspec.core import get_compression
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import isfilelike, stringify_path
 
-from filegrid.client.blocking import Grid
-from filegrid.client.file import GridWriter
-from filegrid.client.paths import AnyPath, text_of
+from filegrid.client import AnyPath, Grid, GridWriter, text_of
 from filegrid.client_config import find_client_config, load_client
 from filegrid.errors import GridError, IsAFolder
 from filegrid.fsspec.connections import connected

@@ -13,10 +13,7 @@ from fsspec.core import has_magic
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import stringify_path
 
-from filegrid.client.blocking import Grid
-from filegrid.client.paths import AnyPath, text_of
-from filegrid.client.runner import Work
-from filegrid.client.stat import Stat
+from filegrid.client import AnyPath, Grid, Stat, Work, text_of
 from filegrid.errors import InvalidPath, NoSuchPath, NotAFolder, Unavailable
 from filegrid.fsspec.transfers import Pairs, duplicate
 from filegrid.fsspec.verbs import do_all, list_below, look, make, remove_empty

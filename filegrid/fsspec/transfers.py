@@ -10,7 +10,7 @@ from typing import Any
 
 from fsspec.callbacks import DEFAULT_CALLBACK
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.fsspec.verbs import do_all, look, make
 
 
@@ -27,7 +27,7 @@ async def upload(
     :param choices: as of :meth:`GridClient.put`.
     """
     local = Path(source)
-    info = await client.context.runtime.threads.run(local.stat)
+    info = await client.runtime.threads.run(local.stat)
     if S_ISDIR(info.st_mode):
         await client.mkdir(path, parents=True)
         return
@@ -42,7 +42,7 @@ async def download(
     """To a file of this machine; of a folder, only itself."""
     stat, local = await look(client, path), Path(target)
     folder = local if stat.is_folder else local.parent
-    await client.context.runtime.threads.run(partial(folder.mkdir, parents=True, exist_ok=True))
+    await client.runtime.threads.run(partial(folder.mkdir, parents=True, exist_ok=True))
     if not stat.is_folder:
         callback.set_size(stat.size)
         await client.get(path, local, moved=callback.relative_update)

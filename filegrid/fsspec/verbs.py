@@ -6,12 +6,7 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import TypeAlias, TypeVar
 
-from filegrid.client.content import Content
-from filegrid.client.grid import GridClient
-from filegrid.client.runner import Work
-from filegrid.client.stat import Stat
-from filegrid.client.walking import FILES_IN_FLIGHT, visit_all
-from filegrid.client.window import Window
+from filegrid.client import FILES_IN_FLIGHT, Content, GridClient, Stat, Window, Work, visit_all
 from filegrid.errors import FolderNotEmpty, GridError, NoSuchPath, NotAFolder, Unavailable
 
 T = TypeVar("T")

@@ -11,8 +11,7 @@ from collections import deque
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from filegrid.client.content import Content
-from filegrid.client.reader import SEGMENT_BYTES
+from filegrid.client import SEGMENT_BYTES, Content
 from filegrid.errors import GridError
 
 FIRST_BYTES = 512 * 1024

@@ -7,7 +7,7 @@ import os
 import stat as modes
 from hashlib import blake2b
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.errors import ContentCollected, DeadlineExceeded, InvalidPath, VersionConflict
 from filegrid.mount.tree import changed_ns
 

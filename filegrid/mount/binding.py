@@ -22,8 +22,7 @@ import mfusepy
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
-from filegrid.client.runner import Runner
-from filegrid.client.stat import NANOSECONDS, Stat
+from filegrid.client import NANOSECONDS, Runner, Stat
 from filegrid.errors import GridError
 from filegrid.mount.answers import READ_BYTES, attributes, number_of
 from filegrid.mount.kernel import KernelCache, asking_process

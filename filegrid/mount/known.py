@@ -10,10 +10,7 @@ from collections.abc import Callable, Iterable
 
 from twisted.logger import Logger
 
-from filegrid.client.grid import GridClient
-from filegrid.client.paths import findable
-from filegrid.client.stat import NANOSECONDS, Stat
-from filegrid.client.watch import Change
+from filegrid.client import NANOSECONDS, Change, GridClient, Stat, findable
 from filegrid.errors import Cancelled, GridError, HistoryGone, NoSuchPath, NotAFolder
 from filegrid.net.tasks import Tasks
 
@@ -186,7 +183,7 @@ class Known:
             self._drops += 1
             self._stats.clear()
             self._forget_whole()
-            await self._client.access.runtime.sleep(AGAIN_SECONDS)
+            await self._client.runtime.sleep(AGAIN_SECONDS)
 
     def _take(self, change: Change) -> None:
         if change.kind in _NEW_NAMES:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 
 Page = tuple[Sequence[Stat], str | None]
 

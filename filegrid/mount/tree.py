@@ -7,12 +7,7 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from filegrid.client.content import open_content
-from filegrid.client.grid import GridClient
-from filegrid.client.paths import findable
-from filegrid.client.stat import NANOSECONDS, Stat
-from filegrid.client.watch import Change
-from filegrid.client.writer import FileWriter
+from filegrid.client import NANOSECONDS, Attributes, Capacity, Change, GridClient, Stat, findable
 from filegrid.errors import (
     AlreadyExists,
     FolderNotEmpty,
@@ -25,10 +20,8 @@ from filegrid.mount.ahead import Ahead
 from filegrid.mount.known import MAX_KNOWN, Known
 from filegrid.mount.leaving import HIDDEN, Leaving
 from filegrid.mount.listing import Listing
-from filegrid.mount.open_file import MAX_TRIES, OpenFile
-from filegrid.mount.space import Room, look
+from filegrid.mount.open_file import OpenFile
 from filegrid.net.tasks import Tasks
-from filegrid.protocol.wire.values_pb2 import Attributes, MakeFolder, Node, SetAttributes
 
 ROOM_SECONDS = 2.0
 """For which an answer about the room serves: file managers ask all the time."""
@@ -57,8 +50,8 @@ class Tree:
         self._ahead = Ahead()
         self._files: dict[str, OpenFile] = {}  # by their paths in the grid
         self._cached: dict[str, bytes] = {}  # contents of which the kernel may have kept pages
-        self._room: tuple[float, Room] | None = None
-        self._leaving = Leaving(client.access.runtime.clock, self._remove)
+        self._room: tuple[float, Capacity] | None = None
+        self._leaving = Leaving(client.runtime.clock, self._remove)
         self._tasks = Tasks("following open files")
 
     async def start(self) -> None:
@@ -95,10 +88,10 @@ class Tree:
         new_files = partial(self._new_files, place)
         return Listing(partial(self._page, place), new_files, self._as_now)
 
-    async def room(self) -> Room:
-        now = self._client.access.runtime.clock.seconds()
+    async def room(self) -> Capacity:
+        now = self._client.runtime.clock.seconds()
         if self._room is None or now - self._room[0] > ROOM_SECONDS:
-            self._room = now, await look(self._client, self._top or "/")
+            self._room = now, await self._client.capacity(self._top or "/")
         return self._room[1]
 
     # Contents
@@ -113,19 +106,11 @@ class Tree:
         file = self._files.get(place)
         if file is None:
             try:
-                content = await open_content(self._client.access, place)
+                content = await self._client.open_read(place)
             except NoSuchPath:
                 self._known.drop(place)  # the kernel looks the name up again
                 raise
-            opened = OpenFile(
-                place,
-                content,
-                self._client.access,
-                self._ahead,
-                self._noted,
-                self.room,
-                takes_parts=content.takes_parts,
-            )
+            opened = OpenFile(self._client, place, content, self.room, self._ahead, self._noted)
             file = self._files.setdefault(place, opened)  # unless somebody else was quicker
         file.users += 1
         known = self._known.at_hand(place)
@@ -155,12 +140,12 @@ class Tree:
                 raise AlreadyExists("another client has created it", place)
         if (file := self._files.get(place)) is None:
             file = self._files[place] = OpenFile(
+                self._client,
                 place,
                 None,
-                self._client.access,
+                self.room,
                 self._ahead,
                 self._noted,
-                self.room,
                 mode=mode & 0o777,
                 is_exclusive=is_exclusive,
             )
@@ -203,10 +188,9 @@ class Tree:
     async def make_folder(self, path: str, mode: int) -> None:
         place = self._place(path)
         await self._leaving.settled(place)
-        request = MakeFolder(path=place, attributes=Attributes(mode=mode & 0o777))
         self._known.making(place)
         try:
-            stat = Stat.from_wire(await self._change(request))
+            stat = await self._client.mkdir(place, attributes=Attributes(mode=mode & 0o777))
         except BaseException:
             self._known.drop(place, below=True)
             raise
@@ -215,14 +199,7 @@ class Tree:
     async def make_link(self, path: str, target: str) -> None:
         place = self._place(path)
         await self._leaving.settled(place)
-        link = FileWriter(
-            context=self._client.access,
-            path=place,
-            replication=None,
-            overwrite=False,
-            attributes=Attributes(link=os.fsencode(target)),
-        )
-        self._is_now(place, await link.from_bytes(b""))
+        self._is_now(place, await self._client.symlink(target, place))
 
     async def remove(self, path: str) -> None:
         """A file or an empty folder."""
@@ -280,23 +257,22 @@ class Tree:
         await self._leaving.settled(place)
         said = Attributes(mode=mode, modified_ns=modified_ns, changed_ns=self._now_ns())
         file = self._files.get(place)
-        if file is not None and (file.is_removed or await file.say(said)):
+        if file is not None and (file.is_removed or await file.add_attributes(said)):
             return
         known = self._known.at_hand(place)
-        for _ in range(MAX_TRIES):
-            stat, known = known or await self._client.stat(place), None
-            attributes = stat.attributes()
-            attributes.MergeFrom(said)
-            request = SetAttributes(path=place, attributes=attributes, base_version=stat.version)
-            try:
-                stat = Stat.from_wire(await self._change(request))
-            except VersionConflict:
-                continue
-            self._known.changed(place, stat)
-            if file is not None:
-                file.renewed(stat)
-            return
-        raise VersionConflict("it changes all the time", place)
+        set_attributes = partial(
+            self._client.set_attributes,
+            mode=mode,
+            modified_ns=modified_ns,
+            changed_ns=said.changed_ns,
+        )
+        try:
+            stat = await set_attributes(known._replace(path=place) if known else place)
+        except VersionConflict:  # the cached version was out of date
+            stat = await set_attributes(place)
+        self._known.changed(place, stat)
+        if file is not None:
+            file.update_stat(stat)
 
     async def sync(self, path: str) -> None:
         """Return once all that was done to the names in a folder is in the grid."""
@@ -314,9 +290,6 @@ class Tree:
         except BaseException:
             await self.release(file)
             raise
-
-    async def _change(self, request: MakeFolder | SetAttributes) -> Node:
-        return await self._client.access.session.change(request, Node)
 
     async def _page(self, place: str, after: str) -> tuple[list[Stat], str | None]:
         moment = self._known.moment
@@ -356,7 +329,7 @@ class Tree:
         self._known.touched(place, self._now_ns())
 
     def _now_ns(self) -> int:
-        return round(self._client.access.runtime.wall_seconds() * NANOSECONDS)
+        return round(self._client.runtime.wall_seconds() * NANOSECONDS)
 
     def _noted(self, file: OpenFile, stat: Stat, is_foreign: bool) -> None:
         """Record the new version of an open file.
@@ -415,19 +388,19 @@ class Tree:
         """Somebody has changed what an open file was, perhaps: look what has its path now."""
         place, old = file.path, file.stat
         try:
-            content = await open_content(self._client.access, place)
+            content = await self._client.open_read(place)
         except (NoSuchPath, NotAFolder, IsAFolder):
             content = None
         if file.path != place or file.is_changed or file.stat.content_id != old.content_id:
             return  # we have gone on meanwhile
         if content is not None and content.stat.content_id == old.content_id:
-            file.renewed(content.stat)
+            file.update_stat(content.stat)
         elif content is None or change.kind != "appended":
             file.replaced = old.content_id
             self.changed(self._path(place), replaced=True)
             return
         elif content.stat.version == change.version:  # else more is going to be told
-            file.grown(content)  # whoever reads a log to its end goes on there
+            file.follow_append(content)  # whoever reads a log to its end goes on there
         self.changed(self._path(place))
 
 

@@ -3,16 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from typing import NamedTuple
 
-from filegrid.client.content import open_content
 from filegrid.client.grid import GridClient
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSpace, OutcomeUnknown, Unavailable
-from filegrid.mount.ahead import Ahead
-from filegrid.mount.open_file import OpenFile
-from filegrid.mount.space import look
 
 
 class Edit(NamedTuple):
@@ -35,18 +30,9 @@ async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence
 
     :param choose: told what the file holds.
     """
-    content = await open_content(client.access, path)
-    file = OpenFile(
-        path,
-        content,
-        client.access,
-        Ahead(),
-        lambda *_: None,
-        partial(look, client, "/"),
-        takes_parts=content.takes_parts,
-    )
+    file = await client.edit(path)
     try:
-        for offset, data in choose(await file.read(0, content.stat.size)):
+        for offset, data in choose(await file.read(0, file.stat.size)):
             if data:
                 await file.write(data, offset)
             else:

@@ -9,6 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from filegrid.client.draft import Draft
 from filegrid.client.stat import Stat
 from filegrid.errors import (
     AlreadyExists,
@@ -21,7 +22,6 @@ from filegrid.errors import (
 )
 from filegrid.model import BLOCK_BYTES
 from filegrid.mount.answers import attributes
-from filegrid.mount.draft import Draft
 from filegrid.mount.known import Known
 from filegrid.mount.leaving import HIDDEN
 from filegrid.mount.open_file import OpenFile

@@ -13,12 +13,12 @@ from filegrid.client.appending import look_at_base
 from filegrid.client.conditions import knows
 from filegrid.client.content import Content
 from filegrid.client.context import Context
+from filegrid.client.draft import Draft
 from filegrid.client.revising import look_at_revised
+from filegrid.client.scratch import ScratchPayload
 from filegrid.client.stat import Stat
 from filegrid.client.upload import Upload
 from filegrid.levels import Level
-from filegrid.mount.draft import Draft
-from filegrid.mount.scratch import ScratchPayload
 from filegrid.protocol.wire.values_pb2 import Attributes
 
 EDITED_CHUNK_BYTES = 4 * 1024 * 1024
@@ -38,7 +38,7 @@ class Publication:
 
     def __init__(
         self,
-        access: Context,
+        context: Context,
         path: str,
         draft: Draft,
         content: Content | None,
@@ -48,7 +48,7 @@ class Publication:
     ) -> None:
         self.sent = 0
         self.continues = False
-        self._access = access
+        self._context = context
         self._path = path
         self._draft = draft
         self._content = content
@@ -67,7 +67,7 @@ class Publication:
         """Send the chunks that are complete, where no more is written to them."""
         draft = self._draft
         if self._upload is None:
-            session = await self._access.session.opened()
+            session = await self._context.session.opened()
             if draft.written.size <= session.chunk_bytes or not draft.goes_on:
                 return
             self._upload = await self._follow()
@@ -102,31 +102,31 @@ class Publication:
 
     async def _follow(self) -> Upload:
         """What is new follows what is there, if anything is."""
-        session = await self._access.session.opened()
+        session = await self._context.session.opened()
         if not self._draft.base_bytes or self._content is None:
-            return Upload(self._access, session, self._path, attributes=self._attributes)
-        base = await look_at_base(self._access, self._content, takes_parts=self._takes_parts)
+            return Upload(self._context, session, self._path, attributes=self._attributes)
+        base = await look_at_base(self._context, self._content, takes_parts=self._takes_parts)
         self.sent, self.continues = base.size, True
-        return Upload(self._access, session, self._path, base=base, attributes=self._attributes)
+        return Upload(self._context, session, self._path, base=base, attributes=self._attributes)
 
     async def _revise(self) -> Upload:
         draft, content = self._draft, self._content
-        session = await self._access.session.opened()
+        session = await self._context.session.opened()
         if content is not None and draft.base_bytes:
             stat = content.stat
             touched = touched_chunks(draft, stat.chunk_bytes, stat.size)
             count = -(-draft.size // stat.chunk_bytes)
-            if len(touched) < count and await knows(self._access.session, Level.RIGHTS):
+            if len(touched) < count and await knows(self._context.session, Level.RIGHTS):
                 base = await look_at_revised(content, touched, draft.size)
                 upload = Upload(
-                    self._access, session, self._path, base=base, attributes=self._attributes
+                    self._context, session, self._path, base=base, attributes=self._attributes
                 )
                 upload.expect(len(base.places))
                 self._ranges = chunk_ranges(base.places, stat.chunk_bytes, draft.size)
                 return upload
         chunk_bytes = min(EDITED_CHUNK_BYTES, session.chunk_bytes)
         return Upload(
-            self._access,
+            self._context,
             session,
             self._path,
             attributes=self._attributes,

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from filegrid.mount.extents import Extents
-from filegrid.mount.scratch import Scratch
+from filegrid.client.byte_ranges import ByteRanges
+from filegrid.client.scratch import Scratch
 from filegrid.runtime import Bytes, Threads
 
 T = TypeVar("T")
@@ -40,9 +40,9 @@ class Draft:
     ) -> None:
         self.size = self.base_bytes = self._first_size = base_bytes
         self.is_anew = False
-        self.written = Extents()
-        self.held = Extents()
-        self.gone = Extents()
+        self.written = ByteRanges()
+        self.held = ByteRanges()
+        self.gone = ByteRanges()
         self.scratch = Scratch()
         self._read_base = read_base
         self._threads = threads
@@ -70,8 +70,8 @@ class Draft:
 
     def truncate(self, size: int) -> None:
         """Cut it off there, or add zeros up to there."""
-        for extents in (self.written, self.held):
-            extents.cut(size, max(self.size, size))
+        for ranges in (self.written, self.held):
+            ranges.cut(size, max(self.size, size))
         self.base_bytes = min(self.base_bytes, size)
         self.is_anew |= size == 0
         self.size = size
@@ -82,9 +82,9 @@ class Draft:
         self._first_size = size
         self.is_anew = False
         if self.gone:  # nothing before its end can have been changed since
-            for extents in (self.written, self.held):
-                extents.cut(0, size)
-            self.gone = Extents()
+            for ranges in (self.written, self.held):
+                ranges.cut(0, size)
+            self.gone = ByteRanges()
             self.base_bytes = size
 
     async def read(self, offset: int, length: int) -> bytes:

@@ -1,11 +1,11 @@
-"""Tests for :mod:`filegrid.mount.space`."""
+"""Tests for :mod:`filegrid.client.capacity`."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.client.capacity import capacity_of
 from filegrid.client.stat import FolderPolicy
-from filegrid.mount.space import room
 from filegrid.protocol.wire.head_pb2 import ServerStatus
 
 SERVERS = [
@@ -20,13 +20,13 @@ def policy(path: str, **said: int) -> FolderPolicy:
     return FolderPolicy(path=path, **{**values, "used_bytes": 0, "used_files": 0, **said})  # type: ignore[arg-type]
 
 
-class Rooms(SynchronousTestCase):
+class Capacities(SynchronousTestCase):
     def test_replicas(self) -> None:
         """Each byte takes the room of all its replicas, as many as the nearest folder says."""
         policies = [policy("/a", replication=2), policy("/a/b", replication=1), policy("/ab")]
-        self.assertEqual(room("/", 3, SERVERS, policies), (2000, 700, None, None))
-        self.assertEqual(room("/a/c", 3, SERVERS, policies)[:2], (3000, 1050))
-        self.assertEqual(room("/a/b", 3, SERVERS, policies)[:2], (6000, 2100))
+        self.assertEqual(capacity_of("/", 3, SERVERS, policies), (2000, 700, None, None))
+        self.assertEqual(capacity_of("/a/c", 3, SERVERS, policies)[:2], (3000, 1050))
+        self.assertEqual(capacity_of("/a/b", 3, SERVERS, policies)[:2], (6000, 2100))
 
     def test_quotas(self) -> None:
         """The one that leaves the least room is the truth; one that is passed leaves none."""
@@ -34,8 +34,8 @@ class Rooms(SynchronousTestCase):
             policy("/a", quota_bytes=1000, used_bytes=900, quota_files=10, used_files=4),
             policy("/a/b", quota_bytes=5000, used_bytes=0, quota_files=100, used_files=99),
         ]
-        self.assertEqual(room("/a/b", 3, SERVERS, policies), (1000, 100, 100, 1))
-        self.assertEqual(room("/a", 3, SERVERS, policies), (1000, 100, 10, 6))
-        self.assertEqual(room("/", 3, SERVERS, policies)[:2], (2000, 700))
+        self.assertEqual(capacity_of("/a/b", 3, SERVERS, policies), (1000, 100, 100, 1))
+        self.assertEqual(capacity_of("/a", 3, SERVERS, policies), (1000, 100, 10, 6))
+        self.assertEqual(capacity_of("/", 3, SERVERS, policies)[:2], (2000, 700))
         passed = [policy("/", quota_bytes=10, used_bytes=20)]
-        self.assertEqual(room("/", 3, SERVERS, passed)[:2], (10, 0))
+        self.assertEqual(capacity_of("/", 3, SERVERS, passed)[:2], (10, 0))

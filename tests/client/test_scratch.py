@@ -9,7 +9,7 @@ from unittest import SkipTest
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.mount.scratch import Scratch
+from filegrid.client.scratch import Scratch
 
 
 class Machines(SynchronousTestCase):

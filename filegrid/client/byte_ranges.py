@@ -6,7 +6,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 
 
-class Extents:
+class ByteRanges:
     """Places in a file, as ranges in order with room between them.
 
     :ivar size: how many places there are.

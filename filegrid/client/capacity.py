@@ -1,20 +1,19 @@
-"""How much room a folder has: what `df` says of a mount."""
+"""The capacity and free space of a folder, as `df` reports them for a mount."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from filegrid.client.grid import GridClient
 from filegrid.client.stat import FolderPolicy
-from filegrid.protocol.wire.head_pb2 import GetStatus, ServerStatus, Status
+from filegrid.protocol.wire.head_pb2 import ServerStatus
 
 GONE = frozenset({"dead", "drained"})
 """Servers of which nobody can use the room."""
 
 
-class Room(NamedTuple):
-    """Of files, each byte counted once; None: as many as one likes."""
+class Capacity(NamedTuple):
+    """Space for file content, not counting replicas. A file count of None is unlimited."""
 
     bytes: int
     free_bytes: int
@@ -22,17 +21,9 @@ class Room(NamedTuple):
     free_files: int | None
 
 
-async def look(client: GridClient, path: str) -> Room:
-    """What there is for files in this folder."""
-    session = client.access.session
-    replication = (await session.opened()).replication
-    status = await session.call(GetStatus(), Status)
-    return room(path, replication, status.chunk_servers, await client.policies())
-
-
-def room(
+def capacity_of(
     path: str, replication: int, servers: Sequence[ServerStatus], policies: Sequence[FolderPolicy]
-) -> Room:
+) -> Capacity:
     """The disks hold each byte as often as the folder wants; a quota may allow less of it.
 
     :param replication: where no folder says another.
@@ -52,4 +43,4 @@ def room(
             left = max(0, one.quota_files - one.used_files)
             if free_files is None or left < free_files:
                 files, free_files = one.quota_files, left
-    return Room(size, free, files, free_files)
+    return Capacity(size, free, files, free_files)
