@@ -111,7 +111,10 @@ class GridClient(Names, Supervision):
         return self.context.runtime
 
     def limit_spool(self, max_bytes: int) -> None:
-        """Limit the memory in which all streamed uploads together hold unsent data."""
+        """Limit the unsent data of all streamed uploads to `max_bytes` of memory.
+
+        Their temporary files are then limited to half of the free temporary space.
+        """
         self.context.spool.bound(max_bytes)
 
     async def renew_certificate(self, request: Renew) -> Renewed:

@@ -84,7 +84,7 @@ class GridFileSystem(Names):
     ) -> Any:
         """
         :param cache_type: to read through one of fsspec's caches; there is no need to.
-        :param choices: of a new file, as of :meth:`filegrid.client.grid.GridClient.open_write`.
+        :param choices: of a new file, as of :meth:`filegrid.client.GridClient.open_write`.
         """
         path, client = self._strip_protocol(path), self.grid.client
         if mode == "rb":

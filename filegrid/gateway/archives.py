@@ -14,9 +14,7 @@ from tarfile import BLOCKSIZE, DIRTYPE, PAX_FORMAT, SYMTYPE, TarInfo
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.content import Content
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import NANOSECONDS, Stat
+from filegrid.client import NANOSECONDS, Content, GridClient, Stat
 from filegrid.errors import NoSuchPath, NotAFolder
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.streams import WHOLE_BYTES, Stream

@@ -12,7 +12,7 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.http.messages import HttpError, Request
 from filegrid.keys import as_asker, signing_key
@@ -53,7 +53,7 @@ class Callers:
         :raises NoSuchPath: where there is no such key, or no more.
         """
         scope = (access_key, date, region, service)
-        now = self._client.access.runtime.clock.seconds()
+        now = self._client.runtime.clock.seconds()
         proof = self._proofs.get(scope)
         if proof is None or proof.until < now:
             try:
@@ -81,7 +81,7 @@ class Callers:
         if "authorization" not in request.headers and holder is not None and holder.role in USERS:
             return self.acting_for(as_asker(holder))
         access_key, secret_key = _shown(request)
-        today = datetime.fromtimestamp(self._client.access.runtime.wall_seconds(), timezone.utc)
+        today = datetime.fromtimestamp(self._client.runtime.wall_seconds(), timezone.utc)
         scope = (f"{today:%Y%m%d}", *_SCOPE)
         try:
             wanted = await self.signing_key(access_key, *scope)

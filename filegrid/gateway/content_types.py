@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import mimetypes
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.gateway.s3.properties import OURS
 
 BINARY = "application/octet-stream"

@@ -18,7 +18,7 @@ _DISK_STATES = ("good", "readable", "lost")
 def figures(status: dict[str, Any] | None) -> Iterator[Family]:
     """While no head leads, nobody knows how the chunks and their servers are: they are left out.
 
-    :param status: as :meth:`filegrid.client.grid.GridClient.status` gives it; None where no head
+    :param status: as :meth:`filegrid.client.GridClient.status` gives it; None where no head
         can be reached.
     """
     has_leader = status is not None and status["leader"] is not None

@@ -23,8 +23,7 @@ from urllib.parse import quote, unquote_to_bytes
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.errors import AlreadyExists, IsAFolder, NoSuchPath, VersionConflict
 from filegrid.gateway import conditions, options
 from filegrid.gateway.archives import ARCHIVES

@@ -7,7 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, TimeoutError
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
 
@@ -25,7 +25,7 @@ class Glance:
 
     def __init__(self, client: GridClient) -> None:
         self._client = client
-        self._clock = client.access.runtime.clock
+        self._clock = client.runtime.clock
         self._asking = Tasks("asking how the grid is")
         self._waiting: list[Deferred[None]] = []
         self._status: dict[str, Any] | None = None

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, TimeoutError
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import GridError, NotPermitted, Unavailable, one_line
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.figures import figures
@@ -40,7 +40,7 @@ class Metrics:
         self._glance = glance
         self._callers = callers
         self._latencies = latencies
-        self._clock = client.access.runtime.clock
+        self._clock = client.runtime.clock
         self._known: dict[bytes, float] = {}  # callers, and when they were let in
 
     async def answer(self, request: Request) -> Answer:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from twisted.application.service import IService
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.gateway.service import Gateway
 from filegrid.http.connection import Connection
 from filegrid.model import Identity, Role

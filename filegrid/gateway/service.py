@@ -13,7 +13,7 @@ from typing import Protocol
 from twisted.internet.defer import Deferred, TimeoutError
 from twisted.logger import Logger
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import Busy
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.latencies import Latencies
@@ -23,7 +23,6 @@ from filegrid.http.connection import Connection, make_room
 from filegrid.http.messages import Answer, Request
 from filegrid.model import Identity
 from filegrid.net.tasks import shielded
-from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.trace import current
 
 _IN_QUERY = re.compile(rb"(^|&)(X-Amz-Signature|AWSAccessKeyId)=")
@@ -70,12 +69,13 @@ class Gateway:
     def __init__(
         self, client: GridClient, open_door: OpenDoor, hosts: Collection[str] = ()
     ) -> None:
+        self.renew = client.renew_certificate
         self._client = client
-        self._runtime = client.access.runtime
+        self._runtime = client.runtime
         self._open_door = open_door
         self._door: Door | None = None
         self._connections: dict[Connection, None] = {}
-        client.access.spool.bound(UPLOADS_BYTES)
+        client.limit_spool(UPLOADS_BYTES)
         self._callers = Callers(client)
         latencies = Latencies(self._runtime.clock.seconds)
         self._web = Web(client, self._callers, latencies)
@@ -105,9 +105,6 @@ class Gateway:
     async def _leave(self) -> None:
         await self._callers.close()
         await self._client.close()
-
-    async def renew(self, request: Renew) -> Renewed:
-        return await self._client.access.session.call(request, Renewed)
 
     async def answer(self, request: Request) -> Answer:
         """S3's clients sign what they ask; all else is plain HTTPS.

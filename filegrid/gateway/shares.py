@@ -17,8 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from filegrid.client.grid import GridClient
-from filegrid.client.shares import Share
+from filegrid.client import GridClient, Share
 from filegrid.errors import (
     AlreadyExists,
     GridError,

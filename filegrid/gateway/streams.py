@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 
-from filegrid.client.content import Content
+from filegrid.client import Content
 from filegrid.http.messages import Pieces
 from filegrid.runtime import Bytes
 

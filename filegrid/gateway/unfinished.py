@@ -7,12 +7,10 @@ import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.s3.places import at_depth, depths
 from filegrid.gateway.s3.storing import parent_of, tidy
-from filegrid.protocol.wire.head_pb2 import GetStatus, Status
 
 KEEP_SECONDS = 7 * 24 * 3600
 """An upload that is not complete by then is given back."""
@@ -37,7 +35,7 @@ async def begin_upload(
     :param tag: 16 hexadecimal digits that tell it from others.
     :param make: makes a folder, and those above it.
     """
-    now = client.access.runtime.wall_seconds()
+    now = client.runtime.wall_seconds()
     possible = depths(path)
     for depth in possible:
         place = at_depth(path, depth)
@@ -61,7 +59,7 @@ async def give_back(client: GridClient, place: str) -> bool:
 
     :returns: whether the client may see what is there.
     """
-    latest = client.access.runtime.wall_seconds() - KEEP_SECONDS
+    latest = client.runtime.wall_seconds() - KEEP_SECONDS
     try:
         there = [one async for one in client.listdir(place) if one.is_folder]
     except NoSuchPath:
@@ -70,8 +68,7 @@ async def give_back(client: GridClient, place: str) -> bool:
         return False
     old = [one for one in there if _began_at(one) < latest]
     if old:
-        status = await client.access.session.call(GetStatus(), Status)
-        latest = min(latest, status.wall_ms / 1000 - KEEP_SECONDS)
+        latest = min(latest, await client.head_time() - KEEP_SECONDS)
     with suppress(NotPermitted):  # they are another's to remove
         for one in old:
             if _began_at(one) < latest:
@@ -104,7 +101,7 @@ class Expiry:
 
         :param path: of a file, or of a folder with a slash behind it.
         """
-        now = client.access.runtime.clock.seconds()
+        now = client.runtime.clock.seconds()
         known = client, path[: path.find("/", 1) + 1]
         if now < self._next.get(known, now):
             return

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.files import Files
 from filegrid.gateway.glance import Glance

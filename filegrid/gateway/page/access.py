@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import asdict
 
-from filegrid.client.joining import invite, revoke
+from filegrid.client import invite, revoke
 from filegrid.errors import InvalidRequest
 from filegrid.gateway.page.sessions import Users
 from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told

@@ -10,7 +10,7 @@ from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
 from dataclasses import replace
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.gateway import options
 from filegrid.gateway.files import TOP, Files
@@ -50,7 +50,7 @@ class Page:
     ) -> None:
         self._users = users
         self._glance = glance
-        self._clock = client.access.runtime.clock
+        self._clock = client.runtime.clock
         self._files = Files(users.client_for)
         self._parts = read_parts()
         self.lookout = Lookout(client, glance, latencies)

@@ -7,9 +7,7 @@ from collections.abc import Mapping
 from dataclasses import asdict
 from heapq import heappop, heappush
 
-from filegrid.client.check import stored_manifest
-from filegrid.client.grants import Grant
-from filegrid.client.stat import Trashed
+from filegrid.client import Grant, Trashed, good_replicas
 from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
 from filegrid.gateway.options import parameters
@@ -17,7 +15,6 @@ from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in,
 from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.unfinished import Expiry
 from filegrid.http.messages import Answer, Handler, Request
-from filegrid.protocol.wire.head_pb2 import REPLICA_STATE_GOOD
 
 MAX_TRASH = 1000
 """Shown, the latest ones."""
@@ -64,8 +61,7 @@ class Folders:
         stat = await client.stat(path)
         held, counted, fewest = Counter[str](), 0, stat.replication
         if stat.kind == "file":
-            async for placed in (await stored_manifest(client, stat)).all_stored():
-                good = [one.server for one in placed.replicas if one.state == REPLICA_STATE_GOOD]
+            async for good in good_replicas(client, stat):
                 held.update(good)
                 fewest = min(fewest, len(good))
                 counted += 1

@@ -9,7 +9,7 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import Unavailable
 from filegrid.gateway.glance import Glance
 from filegrid.gateway.page.door import Page
@@ -67,7 +67,7 @@ class LocalPage(Factory):
         await maybeDeferred(self._port.stopListening)
 
     def buildProtocol(self, addr: IAddress | None) -> Connection:
-        runtime = self._client.access.runtime
+        runtime = self._client.runtime
         connection = Connection(
             self._page.answer,
             runtime.clock,

@@ -13,8 +13,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, TimeoutError
 
-from filegrid.client.grid import GridClient
-from filegrid.client.status import event_text
+from filegrid.client import GridClient, event_text
 from filegrid.errors import GridError
 from filegrid.gateway.glance import ASK_SECONDS, Glance
 from filegrid.gateway.latencies import Latencies
@@ -59,7 +58,7 @@ class Lookout:
     ) -> None:
         self._client = client
         self._glance = glance
-        self._runtime = client.access.runtime
+        self._runtime = client.runtime
         self._latencies = latencies
         self._looking = Tasks("looking at the grid")
         self._loop = Loop(

@@ -8,7 +8,7 @@ from __future__ import annotations
 import hmac
 import secrets
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.gateway.page.sessions import User, cookie_in, refused
 from filegrid.http.messages import HttpError, Request
 from filegrid.model import Identity, Role

@@ -14,7 +14,7 @@ from functools import partial
 from hashlib import sha256
 from typing import Any, NamedTuple
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.files import ClientFor, with_parents
 from filegrid.gateway.page.spoken import asked, flag_in, number_in, text_in, told
@@ -101,8 +101,8 @@ class Upload(NamedTuple):
 async def _upload_in(client: GridClient, found: Mapping[str, Any]) -> Upload:
     """:raises HttpError: 400 where that is none."""
     path, size = join_path(split_path(text_in(found, "path"))), number_in(found, "size")
-    opened = await client.access.session.opened()
-    length = piece_bytes(size, opened.chunk_bytes)
+    settings = await client.settings()
+    length = piece_bytes(size, settings.chunk_bytes)
     known = f"{size} {number_in(found, 'changed')} {length} {path}"
     tag = sha256(known.encode()).hexdigest()[:16]
     return Upload(path, size, length, tag)

@@ -12,7 +12,7 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple, Protocol
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.gateway.callers import Callers
 from filegrid.http.messages import HttpError, Request
@@ -136,7 +136,7 @@ class Sessions:
         return access_key if good else None
 
     def _now(self) -> float:
-        return self._client.access.runtime.wall_seconds()
+        return self._client.runtime.wall_seconds()
 
 
 def _day(ends: int) -> str:

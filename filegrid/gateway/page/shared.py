@@ -12,8 +12,7 @@ from datetime import datetime, timezone
 from html import escape
 from urllib.parse import quote
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.gateway.page.parts import POLICY
 from filegrid.gateway.s3.target import UPLOADS
 

@@ -14,8 +14,7 @@ from contextlib import suppress
 from hashlib import md5
 from typing import NamedTuple
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.conditions import Span
 from filegrid.gateway.s3.properties import OURS, Sums

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error, not_there

@@ -9,7 +9,7 @@ from typing import Any, TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.gateway.s3.incoming import Incoming
 from filegrid.gateway.s3.markup import Value, document
 from filegrid.gateway.s3.target import Target, bucket_path, key_path

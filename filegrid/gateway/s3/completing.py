@@ -12,8 +12,7 @@ from hashlib import md5
 from typing import NamedTuple
 from xml.etree.ElementTree import Element
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.errors import AlreadyExists, GridError, NoSuchPath, NotAFolder, VersionConflict
 from filegrid.gateway.s3.borrowed import Borrowed, size_of, whole_source, with_bytes
 from filegrid.gateway.s3.call import Call

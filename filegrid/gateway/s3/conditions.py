@@ -7,7 +7,7 @@ from datetime import datetime, timezone
 from email.utils import parsedate_to_datetime
 from typing import NamedTuple
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.gateway.conditions import Span, failed, wanted_span
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import etag_of

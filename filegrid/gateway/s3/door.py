@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from filegrid.client.conditions import need
-from filegrid.client.grid import GridClient
+from filegrid.client import GridClient
 from filegrid.errors import GridError, NoSuchPath, one_line
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.s3 import buckets
@@ -32,8 +31,8 @@ class S3:
 
     def __init__(self, client: GridClient, callers: Callers, hosts: Collection[str] = ()) -> None:
         self._hosts = {"localhost", *(host.lower().removeprefix("*.") for host in hosts)}
-        self._runtime = client.access.runtime
-        self._session = client.access.session
+        self._runtime = client.runtime
+        self._client = client
         self._callers = callers
         self._expiry = Expiry()
         self._is_ready = False
@@ -52,7 +51,7 @@ class S3:
 
     async def _answer(self, request: Request) -> Answer:
         if not self._is_ready:  # heads of the first release would drop metadata without a word
-            await need(self._session, Level.RIGHTS)
+            await self._client.require_level(Level.RIGHTS)
             self._is_ready = True
         call = await self._identify(request, read_target(request.target))
         await reject_bucket_in_host(call, self._hosts)

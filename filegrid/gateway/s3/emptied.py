@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
 from filegrid.errors import FolderNotEmpty, NoSuchPath
 from filegrid.gateway.s3.call import Call
@@ -10,8 +11,6 @@ from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.listings import read_page
 from filegrid.gateway.s3.places import is_hidden, uploads_around
 from filegrid.http.messages import Answer
-from filegrid.protocol.wire.frame_pb2 import Done
-from filegrid.protocol.wire.values_pb2 import Remove
 
 
 async def delete_bucket(call: Call) -> Answer:
@@ -21,12 +20,12 @@ async def delete_bucket(call: Call) -> Answer:
         details = {"BucketName": call.target.bucket}
         raise S3Error("BucketNotEmpty", "there are objects in this bucket", details)
     # An object that comes meanwhile is kept, and the bucket with it.
-    request = Remove(path=call.bucket, recursive=True, if_no_file=True)
+    remove = partial(call.client.remove, call.bucket, recursive=True, if_no_files=True)
     try:
-        await call.client.access.session.change(request, Done)
+        await remove()
     except FolderNotEmpty:  # and whoever may not remove it was told so
         await _give_up_uploads(call)
-        await call.client.access.session.change(request, Done)
+        await remove()
     return Answer(status=204)
 
 

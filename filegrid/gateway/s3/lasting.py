@@ -32,7 +32,7 @@ async def answer_when_done(
 
     :param root: the name of the document's root element.
     """
-    lasting = Lasting(work, call.client.access.runtime.clock)
+    lasting = Lasting(work, call.client.runtime.clock)
     if await lasting.ends_within(PATIENCE_SECONDS):
         return xml(root, lasting.result())
     return Answer(headers=[("Content-Type", "application/xml")], body=_slowly(root, lasting))

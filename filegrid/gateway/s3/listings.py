@@ -7,7 +7,7 @@ from base64 import b64decode, urlsafe_b64encode
 from dataclasses import dataclass, field
 from typing import Any
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.gateway.s3.buckets import OWNER, need_bucket
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error

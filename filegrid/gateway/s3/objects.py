@@ -7,10 +7,7 @@ from dataclasses import replace
 from typing import Any
 from xml.etree.ElementTree import Element
 
-from filegrid.client.content import Content
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
-from filegrid.client.window import Window
+from filegrid.client import Content, GridClient, Stat, Window
 from filegrid.errors import (
     GridError,
     IsAFolder,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from filegrid.client.stat import Stat
+from filegrid.client import Attributes, Stat
 from filegrid.errors import NoSuchPath
 from filegrid.gateway.s3.borrowed import borrow
 from filegrid.gateway.s3.call import Call, iso, xml
@@ -20,7 +20,6 @@ from filegrid.gateway.s3.stored_checksums import checksum_of
 from filegrid.gateway.s3.storing import store
 from filegrid.http.messages import Answer
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES
-from filegrid.protocol.wire.values_pb2 import Attributes
 
 MAX_PARTS = 10_000
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.errors import NoSuchPath, NotAFolder
 from filegrid.gateway.s3.buckets import need_bucket
 from filegrid.gateway.s3.call import Call

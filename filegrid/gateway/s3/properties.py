@@ -13,11 +13,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from email.utils import formatdate
 
-from filegrid.client.stat import Stat
+from filegrid.client import Attributes, Stat
 from filegrid.gateway.s3.checksums import PREFIX, type_of
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.http.messages import Headers, as_header, from_header
-from filegrid.protocol.wire.values_pb2 import Attributes
 
 OURS = "s3:"
 SUMS = f"{OURS}sums"

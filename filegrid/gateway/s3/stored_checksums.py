@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.content import Content
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
+from filegrid.client import GridClient, Stat
 from filegrid.gateway.conditions import Span
 from filegrid.gateway.s3.checksums import FULL_OBJECT, begin, encoded, type_of
 from filegrid.gateway.s3.properties import Sums
@@ -28,10 +26,10 @@ async def checksum_of(
     if known is not None and known[0] == name and end - start == stat.size:
         return known
     running = begin(name)
-    reader = Content(client.context, stat).reader(start, end - start)
+    reader = client.open_version(stat).reader(start, end - start)
     try:
         while piece := await reader.next():
-            await client.context.runtime.threads.run(running.update, piece)
+            await client.runtime.threads.run(running.update, piece)
     finally:
         reader.close()
     return name, encoded(running.digest())

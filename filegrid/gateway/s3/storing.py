@@ -4,11 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
-from filegrid.client.grid import GridClient
-from filegrid.client.stat import Stat
-from filegrid.client.writer import FileWriter
+from filegrid.client import MAX_BUFFERED_BYTES, Attributes, GridClient, Stat
 from filegrid.errors import (
     AlreadyExists,
     FolderNotEmpty,
@@ -21,13 +20,8 @@ from filegrid.errors import (
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.incoming import Incoming, Received
 from filegrid.gateway.s3.properties import FOLDER, IMPLICIT, Sums
-from filegrid.protocol.wire.frame_pb2 import Done
-from filegrid.protocol.wire.values_pb2 import Attributes, MakeFolder, Node, Remove, SetAttributes
 
 T = TypeVar("T")
-
-SMALL_BYTES = 1024 * 1024
-"""Up to here an object is gathered and stored in one step, like other small files."""
 
 TRIES = 4
 """Whoever removes the last file of a folder, and the folder with it, may be in the way again."""
@@ -53,26 +47,22 @@ async def store(
     :param said: of it, in the request.
     :param makes_folders: whether those above it are made where they are not there.
     """
-
-    def ingest(attributes: Attributes) -> FileWriter:
-        return FileWriter(
-            context=client.access,
-            path=path,
-            replication=None,
-            overwrite=overwrite,
-            attributes=attributes,
-            if_version=if_version,
-            chunk_bytes=chunk_bytes,
-        )
-
+    writer_with = partial(
+        client.file_writer,
+        path,
+        overwrite=overwrite,
+        if_version=if_version,
+        chunk_bytes=chunk_bytes,
+    )
     tries = TRIES if makes_folders else 1
-    if incoming.length is not None and incoming.length <= SMALL_BYTES:
-        data, received = await incoming.read(SMALL_BYTES)
+    if incoming.length is not None and incoming.length <= MAX_BUFFERED_BYTES:
+        data, received = await incoming.read(MAX_BUFFERED_BYTES)
         said.md5 = received.md5
         said.metadata.update(_sums(received))
-        stat = await in_folder(client, path, lambda: ingest(said).from_bytes(data), tries)
+        write = partial(writer_with(attributes=said).from_bytes, data)
+        stat = await in_folder(client, path, write, tries)
         return stat, received
-    writer = await in_folder(client, path, ingest(said).open, tries)
+    writer = await in_folder(client, path, writer_with(attributes=said).open, tries)
     try:
         received = await incoming.pour(writer.write)
         sums = _sums(received)
@@ -137,13 +127,7 @@ async def make_folder(
 
 async def _describe(client: GridClient, folder: Stat, said: Attributes) -> None:
     """Have the folder be what S3 says of it, and all else as it is."""
-    described = folder.attributes()
-    described.content_type = said.content_type
-    described.metadata.clear()
-    described.metadata.update(said.metadata)
-    if described != folder.attributes():
-        request = SetAttributes(path=folder.path, attributes=described, base_version=folder.version)
-        await client.access.session.change(request, Node)
+    await client.set_attributes(folder, content_type=said.content_type, metadata=said.metadata)
 
 
 async def drop_folder(client: GridClient, folder: Stat) -> None:
@@ -182,7 +166,7 @@ async def make_one(client: GridClient, path: str, said: Attributes) -> None:
 async def _mkdir(client: GridClient, path: str, said: Attributes) -> None:
     if path.count("/") == 1:
         raise S3Error("NoSuchBucket", "this bucket is not there", {"BucketName": path[1:]})
-    await client.access.session.change(MakeFolder(path=path, attributes=said), Node)
+    await client.mkdir(path, attributes=said)
 
 
 async def tidy(client: GridClient, folder: str) -> None:
@@ -191,10 +175,8 @@ async def tidy(client: GridClient, folder: str) -> None:
         page = await client.list_keys(f"{folder}/", limit=2, folders_with=IMPLICIT)
         if [one.path for one in page.keys] != [folder] or FOLDER in page.keys[0].metadata:
             return
-        version = page.keys[0].version
-        request = Remove(path=folder, now=True, if_version=version, if_plain=True)
         try:
-            await client.access.session.change(request, Done)
+            await client.remove(folder, now=True, if_version=page.keys[0].version, if_plain=True)
         except (FolderNotEmpty, InvalidRequest, NoSuchPath, VersionConflict):
             return  # somebody was faster, or has use for the folder, or there are others in it
         folder = parent_of(folder)

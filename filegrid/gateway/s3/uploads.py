@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.gateway.s3.borrowed import size_of
 from filegrid.gateway.s3.buckets import OWNER, need_bucket
@@ -47,7 +47,7 @@ async def create_upload(call: Call) -> Answer:
     said.metadata[TYPE] = kind
     await need_bucket(call)
     target, client = call.target, call.client
-    tag = f"{client.access.runtime.random.getrandbits(64):016x}"
+    tag = f"{client.runtime.random.getrandbits(64):016x}"
     folder = await begin_upload(client, call.path, tag, lambda path: make_one(client, path, said))
     answer = xml(
         "InitiateMultipartUploadResult",
