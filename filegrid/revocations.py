@@ -14,6 +14,7 @@ from typing import Protocol
 from blake3 import blake3
 
 from filegrid.errors import GridError, NotPermitted
+from filegrid.lru import LruCache
 from filegrid.model import Identity
 from filegrid.protocol.wire import access_pb2 as wire
 
@@ -48,7 +49,7 @@ class Revocations:
         self.state = _NO_STATE
         self._until: dict[str, int] = {}
         self._links: dict[Ended, None] = {}  # in order: every run is alike
-        self._seen: dict[str, int] = {}
+        self._seen: LruCache[str, int] = LruCache(MAX_SEEN)
 
     def check(self, peer: Identity) -> None:
         """:raises NotPermitted: where the peer's certificate was revoked."""
@@ -69,7 +70,7 @@ class Revocations:
 
     def newest(self, name: str) -> int | None:
         """From when the newest certificate of this name is valid that came here; None: none did."""
-        return self._seen.get(name)
+        return self._seen.peek(name)
 
     def take(self, revocations: Iterable[wire.Revocation]) -> None:
         """Put this list in place of the one before, and close the connections that it ends."""
@@ -82,10 +83,8 @@ class Revocations:
                 link.close(error, within_seconds=GOODBYE_SECONDS)
 
     def _remember(self, peer: Identity) -> None:
-        newest = max(peer.valid_from, self._seen.pop(peer.name, peer.valid_from))
-        self._seen[peer.name] = newest
-        if len(self._seen) > MAX_SEEN:
-            del self._seen[next(iter(self._seen))]
+        seen = self._seen.peek(peer.name)
+        self._seen.put(peer.name, peer.valid_from if seen is None else max(seen, peer.valid_from))
 
 
 def _state_of(until: dict[str, int]) -> int:

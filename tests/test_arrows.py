@@ -16,7 +16,7 @@ ROOT = Path(filegrid.__file__).parent
 _WORDS = {"errors", "levels", "model", "protocol/wire"}
 """What all parts speak with."""
 _RIM = _WORDS | {"", "disk", "formats", "net", "protocol", "revocations", "runtime"}
-_RIM |= {"trace", "twisted"}
+_RIM |= {"lru", "trace", "twisted"}
 """What a part needs that meets the world; "" is the package itself, which knows its release."""
 _NODE = _RIM | {
     "ballot",
@@ -47,7 +47,8 @@ ALLOWED: dict[str, set[str]] = {
     "client_config": {"errors", "model", "schema"},
     "config": {"client_config", "errors", "model", "schema"},
     "keys": {"model"},
-    "revocations": {"errors", "model", "protocol/wire"},
+    "lru": set(),
+    "revocations": {"errors", "lru", "model", "protocol/wire"},
     "known_heads": set(),
     "runtime": {
         "known_heads",
@@ -107,7 +108,7 @@ ALLOWED: dict[str, set[str]] = {
     "gateway/page": _WORDS
     | {"client", "gateway", "gateway/s3", "http", "keys", "monitoring", "net", "twisted"},
     "gateway/s3": _WORDS | {"client", "gateway", "http", "runtime", "twisted"},
-    "mount": _WORDS | {"client", "net", "runtime", "twisted"},
+    "mount": _WORDS | {"client", "lru", "net", "runtime", "twisted"},
     "simulation": _NODE
     | {"chunk", "client", "head", "head/log", "head/servers", "head/state", "health"}
     | {"known_heads", "monitoring", "mount", "simulation/checkers"},

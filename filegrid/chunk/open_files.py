@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
-
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.reader import ChunkReader
+from filegrid.lru import LruCache
 from filegrid.model import ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 
@@ -27,7 +26,9 @@ class OpenFiles:
     def __init__(self, clock: IReactorTime, inventory: Inventory) -> None:
         self._clock = clock
         self._inventory = inventory
-        self._readers: OrderedDict[ChunkId, ChunkReader] = OrderedDict()  # longest unread first
+        self._readers: LruCache[ChunkId, ChunkReader] = LruCache(
+            MAX_OPEN, on_evict=lambda _, reader: reader.close()
+        )
         self._unread: set[ChunkId] = set()  # since the last look
         self._look: IDelayedCall | None = None
         self._closed = False
@@ -40,7 +41,6 @@ class OpenFiles:
         """To be used before anything is awaited."""
         reader = self._readers.get(chunk_id)
         if reader is not None:
-            self._readers.move_to_end(chunk_id)
             self._unread.discard(chunk_id)
         return reader
 
@@ -55,9 +55,7 @@ class OpenFiles:
             reader.close()
             return
         self._close(chunk.id)
-        self._readers[chunk.id] = reader
-        if len(self._readers) > MAX_OPEN:
-            self._close(next(iter(self._readers)))
+        self._readers.put(chunk.id, reader)
         if self._look is None:
             self._look = self._clock.callLater(IDLE_SECONDS, self._close_idle)
 
@@ -82,6 +80,6 @@ class OpenFiles:
             self._look = self._clock.callLater(IDLE_SECONDS, self._close_idle)
 
     def _close(self, chunk_id: ChunkId) -> None:
-        reader = self._readers.pop(chunk_id, None)
+        reader = self._readers.pop(chunk_id)
         if reader is not None:
             reader.close()

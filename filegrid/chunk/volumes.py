@@ -8,7 +8,6 @@ there again. All methods but those that say so block and run in threads.
 from __future__ import annotations
 
 import random
-from collections import OrderedDict
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
@@ -19,6 +18,7 @@ from filegrid.chunk.small import Writer
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.errors import DiskFailed, GridError, NoSpace, NoSuchChunk
+from filegrid.lru import LruCache
 from filegrid.model import Chunk, ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes
@@ -37,8 +37,9 @@ class Volumes:
         self._random = rng
         self._where: dict[ChunkId, Volume] = {}
         self._doubles: dict[ChunkId, list[Volume]] = {}
-        self._begun: OrderedDict[ChunkId, Volume] = OrderedDict()  # where each was written last
-        self._going: OrderedDict[ChunkId, Volume] = OrderedDict()  # from where it is to be removed
+        # The volume on which each chunk was last written, and from which it is to be removed.
+        self._begun: LruCache[ChunkId, Volume] = LruCache(MAX_REMEMBERED)
+        self._going: LruCache[ChunkId, Volume] = LruCache(MAX_REMEMBERED)
 
     def __iter__(self) -> Iterator[Volume]:
         return iter(self._volumes)
@@ -112,7 +113,7 @@ class Volumes:
         """What the inventory tells."""
         for ref in change.added:
             added = ChunkId(ref.id)
-            volume = self._begun.pop(added, None)
+            volume = self._begun.pop(added)
             if volume is not None:
                 before = self._where.get(added, volume)
                 if before is not volume:  # it came back with its disk in the meantime
@@ -121,18 +122,18 @@ class Volumes:
         for chunk_id in (*change.removed, *change.damaged):
             # Its file is still to be removed, or put aside.
             if (volume := self._where.pop(ChunkId(chunk_id), None)) is not None:
-                _remember(self._going, ChunkId(chunk_id), volume)
+                self._going.put(ChunkId(chunk_id), volume)
 
     def _of(self, chunk_id: ChunkId) -> Store:
-        return self._on(self._where.get(chunk_id) or self._begun.get(chunk_id), chunk_id)
+        return self._on(self._where.get(chunk_id) or self._begun.peek(chunk_id), chunk_id)
 
     def _written(self, chunk_id: ChunkId) -> Store:
         """That it was written to last, also where it lies on a disk that came back meanwhile."""
-        return self._on(self._begun.get(chunk_id) or self._where.get(chunk_id), chunk_id)
+        return self._on(self._begun.peek(chunk_id) or self._where.get(chunk_id), chunk_id)
 
     def _left(self, chunk_id: ChunkId) -> Store:
         """That a chunk is to go from which is not in the inventory, or not any more."""
-        volume = self._going.pop(chunk_id, None)
+        volume = self._going.pop(chunk_id)
         return self._on(volume, chunk_id) if volume is not None else self._written(chunk_id)
 
     def _on(self, volume: Volume | None, chunk_id: ChunkId) -> Store:
@@ -156,7 +157,7 @@ class Volumes:
                 error = failure
                 volume.blame(failure)
             else:
-                _remember(self._begun, chunk_id, volume)
+                self._begun.put(chunk_id, volume)
                 return writer
         raise error
 
@@ -177,7 +178,7 @@ class Volumes:
             for place, outcome in zip(left, outcomes, strict=True):
                 errors[place] = outcome
                 if outcome is None:
-                    _remember(self._begun, chunks[place][0].id, volume)
+                    self._begun.put(chunks[place][0].id, volume)
                 elif isinstance(outcome, (NoSpace, DiskFailed)):
                     volume.blame(outcome)
             left = [place for place in left if isinstance(errors[place], (NoSpace, DiskFailed))]
@@ -199,7 +200,7 @@ class Volumes:
 
     def blame(self, chunk_id: ChunkId, error: Exception) -> None:
         """Writing this chunk failed, by its disk or otherwise."""
-        volume = self._begun.get(chunk_id)
+        volume = self._begun.peek(chunk_id)
         if volume is not None and isinstance(error, (NoSpace, DiskFailed)):
             volume.blame(error)
 
@@ -290,9 +291,3 @@ class Volumes:
             return file, offset
         path = next(one.path for one in self if one.store is store)
         return f"{path}/{file}", offset
-
-
-def _remember(volumes: OrderedDict[ChunkId, Volume], chunk_id: ChunkId, volume: Volume) -> None:
-    volumes[chunk_id] = volume
-    while len(volumes) > MAX_REMEMBERED:
-        volumes.popitem(last=False)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -13,6 +12,7 @@ from filegrid.client.session import Session
 from filegrid.client.stat import Stat
 from filegrid.client.turns import Turns
 from filegrid.errors import IntegrityError, MalformedFrame
+from filegrid.lru import LruCache
 from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, Digest, digest_of, part_ends
 from filegrid.protocol.wire import head_pb2 as wire
 
@@ -77,10 +77,10 @@ class Manifest:
         self._stat = stat
         self._takes_data = takes_data
         self._patience = patience
-        self._pages: OrderedDict[int, wire.ManifestPage] = OrderedDict()
+        self._pages: LruCache[int, wire.ManifestPage] = LruCache(MAX_PAGES)
         if first_page is not None and not first_page.more:
             with suppress(IntegrityError):  # it is asked for anew, and whoever reads is told
-                self._pages[0] = self._checked(0, first_page)
+                self._pages.put(0, self._checked(0, first_page))
 
     @cached_property
     def _fetching(self) -> Turns:
@@ -118,11 +118,11 @@ class Manifest:
 
     def forget(self, index: int) -> None:
         """Ask the head anew where this chunk is."""
-        self._pages.pop(index // PAGE_CHUNKS, None)
+        self._pages.pop(index // PAGE_CHUNKS)
 
     def renew(self, placed: Placed) -> None:
         """Its ticket has ended: ask the head for another one, unless somebody has done so."""
-        page = self._pages.get(placed.index // PAGE_CHUNKS)
+        page = self._pages.peek(placed.index // PAGE_CHUNKS)
         if page is None:
             return
         entry = page.chunks[placed.index % PAGE_CHUNKS]
@@ -146,16 +146,14 @@ class Manifest:
         return [placed.chunk.digest async for placed in self.all_placed(end)]
 
     async def _page(self, number: int) -> wire.ManifestPage:
-        if number in self._pages:
-            self._pages.move_to_end(number)
-            return self._pages[number]
+        page = self._pages.get(number)
+        if page is not None:
+            return page
         async with self._fetching:  # readers of neighbouring chunks want the same page
             page = self._pages.get(number)
             if page is None:
-                page = self._pages[number] = await self._fetch(number)
-                if len(self._pages) > MAX_PAGES:
-                    self._pages.popitem(last=False)
-            self._pages.move_to_end(number)
+                page = await self._fetch(number)
+                self._pages.put(number, page)
             return page
 
     async def _fetch(self, number: int) -> wire.ManifestPage:

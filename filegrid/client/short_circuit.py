@@ -7,21 +7,14 @@ work out, bytes come over the network, and nobody is told.
 
 from __future__ import annotations
 
-from collections import OrderedDict
-
 from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IDelayedCall
 
 from filegrid.client.avoided import Avoided
 from filegrid.client.digests import DigestCache
-from filegrid.errors import (
-    GridError,
-    IntegrityError,
-    NotPermitted,
-    TicketRefused,
-    Unavailable,
-)
+from filegrid.errors import GridError, IntegrityError, NotPermitted, TicketRefused, Unavailable
 from filegrid.hashing import BlockVerifier
+from filegrid.lru import LruCache
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, ChunkId, blocks_in
 from filegrid.net.borrowing import borrow
 from filegrid.net.dial import DataPool
@@ -114,7 +107,9 @@ class ShortCircuit:
         self._digests = digests
         self._distant = Avoided(runtime.clock, DISTANT_SECONDS)
         self._small_bytes = 0  # of chunks whose files are not lent
-        self._short_circuit: OrderedDict[ChunkId, tuple[LocalChunk, IDelayedCall]] = OrderedDict()
+        self._short_circuit: LruCache[ChunkId, tuple[LocalChunk, IDelayedCall]] = LruCache(
+            MAX_LOANS, on_evict=lambda _, entry: _release(*entry)
+        )
 
     def distant(self) -> set[str]:
         """Servers that are known to be elsewhere."""
@@ -130,8 +125,8 @@ class ShortCircuit:
         """
         if self._runtime.lending is None:
             return None
-        if chunk.id in self._short_circuit:
-            return self._touch(chunk.id)
+        if (known := self._touch(chunk.id)) is not None:
+            return known
         if replica.server in self._distant.servers() or chunk.length <= self._small_bytes:
             return None
         try:
@@ -150,27 +145,24 @@ class ShortCircuit:
             local_chunk.end()
             return self._touch(chunk.id)
         timer = self._runtime.clock.callLater(IDLE_SECONDS, self.forget, chunk.id)
-        self._short_circuit[chunk.id] = local_chunk, timer
-        while len(self._short_circuit) > MAX_LOANS:
-            self.forget(next(iter(self._short_circuit)))
+        self._short_circuit.put(chunk.id, (local_chunk, timer))
         return local_chunk
 
     def forget(self, chunk_id: ChunkId) -> None:
         """The file is of no use any more."""
-        local_chunk, timer = self._short_circuit.pop(chunk_id, (None, None))
-        if timer is not None and timer.active():
-            timer.cancel()
-        if local_chunk is not None:
-            local_chunk.end()
+        if entry := self._short_circuit.pop(chunk_id):
+            _release(*entry)
 
     def close(self) -> None:
         for chunk_id in list(self._short_circuit):
             self.forget(chunk_id)
 
-    def _touch(self, chunk_id: ChunkId) -> LocalChunk:
-        local_chunk, timer = self._short_circuit[chunk_id]
+    def _touch(self, chunk_id: ChunkId) -> LocalChunk | None:
+        entry = self._short_circuit.get(chunk_id)
+        if entry is None:
+            return None
+        local_chunk, timer = entry
         timer.reset(IDLE_SECONDS)
-        self._short_circuit.move_to_end(chunk_id)
         return local_chunk
 
     async def _borrow(self, replica: Replica, chunk: Chunk, ticket: bytes) -> LocalChunk | None:
@@ -188,6 +180,12 @@ class ShortCircuit:
                 raise
             self._digests.put(chunk.id, local_chunk.verifier)
         return local_chunk
+
+
+def _release(local_chunk: LocalChunk, idle_timer: IDelayedCall) -> None:
+    if idle_timer.active():
+        idle_timer.cancel()
+    local_chunk.end()
 
 
 class ShortCircuitRead:

@@ -6,7 +6,6 @@ Readers verify them as they do all others (R21).
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Sequence
 
 from twisted.logger import Logger
@@ -16,6 +15,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
+from filegrid.lru import LruCache
 from filegrid.model import Address, Chunk, digest_of
 from filegrid.net.dial import DataPool
 from filegrid.net.fetching import fetch_chunks
@@ -53,10 +53,11 @@ class Hot(Worker):
         self._locations = fleet.locations
         self._pool = pool
         self._longest = longest
-        self._known: OrderedDict[bytes, tuple[bytes, bytes]] = OrderedDict()
+        self._known: LruCache[bytes, tuple[bytes, bytes]] = LruCache(
+            MAX_BYTES, weigh=lambda entry: len(entry[0]) + EACH_BYTES
+        )
         """The bytes of each content, and their digest."""
-        self._bytes = 0
-        self._asked: OrderedDict[bytes, None] = OrderedDict()
+        self._asked: LruCache[bytes, None] = LruCache(MAX_ASKED)
         self._tasks = Tasks("fetching short contents")
 
     async def stop(self) -> None:
@@ -70,7 +71,7 @@ class Hot(Worker):
                 continue
             publish = entry.command.publish
             content_id = publish.content_id or entry.command.copy_file.content_id
-            self._drop(content_id)  # its client may use the id of one that is gone once more
+            self._known.pop(content_id)  # its client may use the id of one that is gone once more
             if digest := publish.data_digest:
                 fresh = self._namespace.fresh(content_id)  # so that memory has them once
                 data = fresh.data if fresh and fresh.digest == digest else publish.data
@@ -84,7 +85,6 @@ class Hot(Worker):
         known = self._known.get(content_id)
         if known is None:
             return False
-        self._known.move_to_end(content_id)
         data, digest = known
         page.Clear()
         chunk = page.chunks.add(data=data).chunk
@@ -95,24 +95,13 @@ class Hot(Worker):
         """A file whose only chunk this is was opened: if that happens again, it is here soon."""
         if 0 < chunk.length <= self._longest():
             if content_id not in self._asked:
-                self._asked[content_id] = None
-                if len(self._asked) > MAX_ASKED:
-                    self._asked.popitem(last=False)
+                self._asked.put(content_id, None)
             elif len(self._tasks) < MAX_FETCHES:
                 self._tasks.begin(self._fetch(content_id, chunk))
 
     def _add(self, content_id: bytes, data: bytes, digest: bytes) -> None:
-        if content_id in self._known:
-            return
-        self._known[content_id] = data, digest
-        self._bytes += len(data) + EACH_BYTES
-        while self._bytes > MAX_BYTES:
-            self._drop(next(iter(self._known)))
-
-    def _drop(self, content_id: bytes) -> None:
-        known = self._known.pop(content_id, None)
-        if known is not None:
-            self._bytes -= len(known[0]) + EACH_BYTES
+        if content_id not in self._known:
+            self._known.put(content_id, (data, digest))
 
     async def _fetch(self, content_id: bytes, chunk: Chunk) -> None:
         for name in self._locations.holders(chunk):

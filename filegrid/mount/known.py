@@ -5,13 +5,13 @@ It is kept as long as the grid tells of every change, and dropped with each.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
 
 from twisted.logger import Logger
 
 from filegrid.client import NANOSECONDS, Change, GridClient, Stat, findable
 from filegrid.errors import Cancelled, GridError, HistoryGone, NoSuchPath, NotAFolder
+from filegrid.lru import LruCache
 from filegrid.net.tasks import Tasks
 
 MAX_KNOWN = 50_000
@@ -44,8 +44,10 @@ class Known:
         self._client = client
         self._top = top
         self._told = told
-        # None: there is nothing. A dict would take ever longer to find its first key.
-        self._stats: OrderedDict[str, Stat | None] = OrderedDict()
+        # None means that the path does not exist.
+        self._stats: LruCache[str, Stat | None] = LruCache(
+            MAX_KNOWN, on_evict=lambda path, _: self._whole.discard(_folder_of(path))
+        )
         self._folder_ns: dict[str, int] = {}
         self._whole: set[str] = set()  # folders in which there is nothing but what is known,
         self._unsure: set[str] = set()  # or has one of these paths
@@ -65,7 +67,7 @@ class Known:
         :raises InvalidPath: where nothing can have it.
         """
         if path in self._stats:
-            return self._stats[path]
+            return self._stats.peek(path)
         if self._is_missing(path):
             findable(path)  # or it says what is wrong with it, as the grid would
             return None
@@ -81,7 +83,7 @@ class Known:
 
     def at_hand(self, path: str) -> Stat | None:
         """What is known to have this path."""
-        return self._stats.get(path)
+        return self._stats.peek(path)
 
     @property
     def moment(self) -> int:
@@ -121,18 +123,18 @@ class Known:
 
     def _forget(self, path: str, *, below: bool) -> None:
         self._drops += 1
-        self._stats.pop(path, None)
+        self._stats.pop(path)
         if below:
             self._whole.discard(path)
             within = f"{path.rstrip('/')}/"
             for one in [one for one in self._stats if one.startswith(within)]:
-                del self._stats[one]
+                self._stats.pop(one)
             self._whole = {one for one in self._whole if not one.startswith(within)}
 
     def _is_missing(self, path: str) -> bool:
         """Whether it is known that nothing has this path."""
         if path in self._stats:
-            return self._stats[path] is None
+            return self._stats.peek(path) is None
         return _folder_of(path) in self._whole and path not in self._unsure
 
     def _bound_whole(self) -> None:
@@ -157,10 +159,7 @@ class Known:
     def _keep(self, path: str, stat: Stat | None) -> None:
         if not self._is_told:
             return
-        if len(self._stats) >= MAX_KNOWN:
-            first, _ = self._stats.popitem(last=False)  # which was learned first
-            self._whole.discard(_folder_of(first))
-        self._stats[path] = stat
+        self._stats.put(path, stat)
         self._unsure.discard(path)
 
     async def _follow(self) -> None:
@@ -189,7 +188,7 @@ class Known:
         if change.kind in _NEW_NAMES:
             for path in filter(None, (change.path, change.source)):
                 self.touched(path, round(change.at * NANOSECONDS))
-        known = self._stats.get(change.path)
+        known = self._stats.peek(change.path)
         is_known = known is not None and (
             known.version == change.version
             # We have changed it further since.

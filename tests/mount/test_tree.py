@@ -106,6 +106,7 @@ class Looking(TreeCase):
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
         self.patch(known, "MAX_KNOWN", 3)
+        self.tree._known._stats.capacity = 3
         for number in range(9):
             self.run_(self.other.write_bytes(f"/a/b/new/{number}", b"1"))
         self.grid.advance(1)

@@ -27,6 +27,7 @@ from filegrid.head.servers.server import Server
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
+from filegrid.lru import LruCache
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, part_ends
 from filegrid.net.link import Link
 from filegrid.net.tasks import Ends, Tasks
@@ -72,7 +73,7 @@ class Wholes(Worker):
         self._locations = fleet.locations
         self._writer = writer
         self._waiting: OrderedDict[_Range, None] = OrderedDict()
-        self._kept_whole: OrderedDict[str, float] = OrderedDict()
+        self._kept_whole: LruCache[str, float] = LruCache(MAX_KEPT_WHOLE)
         self._able_link: Link | None = None  # of a server that was able when it was looked for
         self._tasks = Tasks("making chunks whole", ends)
 
@@ -83,15 +84,13 @@ class Wholes(Worker):
     def need(self, content_id: bytes) -> None:
         """Somebody who does not know of parts wants to read this, and waits."""
         path = self._namespace.path_of(content_id)
-        self._kept_whole[path] = self._runtime.clock.seconds() + KEPT_WHOLE_SECONDS
-        self._kept_whole.move_to_end(path)
-        if len(self._kept_whole) > MAX_KEPT_WHOLE:
-            self._kept_whole.popitem(last=False)
+        self._kept_whole.put(path, self._runtime.clock.seconds() + KEPT_WHOLE_SECONDS)
         self._add(_Range(content_id, 0, None))
 
     def takes_parts(self, path: str) -> bool:
         """Whether an append to this file may leave parts now."""
-        if path in self._kept_whole and self._kept_whole[path] > self._runtime.clock.seconds():
+        until = self._kept_whole.peek(path)
+        if until is not None and until > self._runtime.clock.seconds():
             return False
         if self._able_link is None or not self._able_link.alive:
             self._able_link = next((server.link for server in self._able()), None)
