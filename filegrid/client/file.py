@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import atexit
 import io
 import operator
+import os
 import warnings
 from collections.abc import Iterator
 from contextlib import suppress
 from types import TracebackType
 from typing import Any
+from weakref import WeakSet
 
 from filegrid.client.content import Content
 from filegrid.client.editor import FileEditor
@@ -166,6 +169,8 @@ class GridWriter(io.RawIOBase):
         self._at = upload.size
         self._error: BaseException | None = None
         self.published: Stat | None = None
+        self._process = os.getpid()
+        _writers.add(self)
 
     def writable(self) -> bool:
         return True
@@ -233,17 +238,18 @@ class GridWriter(io.RawIOBase):
             self.abort()
 
     def __del__(self) -> None:
-        if getattr(self, "_upload", None) is None or self.closed:
+        self._abandon()
+
+    def _abandon(self) -> None:
+        """Discard the file with a warning, unless it was closed or belongs to a parent process."""
+        if self.closed or getattr(self, "_process", None) != os.getpid():
             return
         super().close()
-        warnings.warn(
-            f"{self.name} was not closed, and so not published",
-            ResourceWarning,
-            stacklevel=2,
-            source=self,
-        )
         with suppress(Exception):
             self._runner.post(self._upload.abort)
+        # Python hides a ResourceWarning by default, and this one means that data is lost.
+        message = f"{self.name} was never closed, so the data written to it was discarded"
+        warnings.warn(message, RuntimeWarning, stacklevel=3, source=self)
 
     def _hand_over(self) -> None:
         data, self._gathered = self._gathered, bytearray()
@@ -354,7 +360,7 @@ class GridEditor(io.RawIOBase):
             return
         super().close()
         message = f"{self.name} was not closed, so its changes were discarded"
-        warnings.warn(message, ResourceWarning, stacklevel=2, source=self)
+        warnings.warn(message, RuntimeWarning, stacklevel=2, source=self)
         with suppress(Exception):
             self._runner.post(self._editor.close)
 
@@ -372,3 +378,13 @@ def _position(offset: int, whence: int, current: int, size: int) -> int:
     if at < 0:
         raise ValueError("a position is not negative")
     return at
+
+
+_writers: WeakSet[GridWriter] = WeakSet()
+
+
+@atexit.register
+def _abandon_writers() -> None:
+    """Warn of files still open at exit, when finalizers may not run or their errors are hidden."""
+    for writer in [*_writers]:
+        writer._abandon()

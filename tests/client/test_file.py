@@ -247,7 +247,7 @@ class Writing(BlockingCase):
             gc.collect()
         # The collector may come upon what earlier tests left, too.
         told = [one for one in caught if "/f" in str(one.message)]
-        self.assertEqual([one.category for one in told], [ResourceWarning])
+        self.assertEqual([one.category for one in told], [RuntimeWarning])
         self.grid.advance(1)
         self.assertRaises(NoSuchPath, self.blocking.stat, "/f")
 
