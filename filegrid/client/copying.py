@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 
 from filegrid.client.joint import Joint
@@ -12,7 +13,7 @@ from filegrid.client.walking import FILES_IN_FLIGHT, Report, one_file, visit_all
 from filegrid.client.window import Window
 from filegrid.client.writer import FileWriter
 from filegrid.errors import GridError, InvalidRequest, NotAFolder, Unavailable
-from filegrid.protocol.wire.values_pb2 import MakeFolder, Node
+from filegrid.protocol.wire.values_pb2 import Attributes, MakeFolder, Node
 
 
 async def copy_folder(
@@ -21,12 +22,16 @@ async def copy_folder(
     target: AnyPath,
     *,
     overwrite: bool = False,
+    replication: int | None = None,
+    attributes: Attributes | None = None,
     report: Report | None = None,
 ) -> None:
     """Make `target` a folder that holds what `source` holds; links stay links.
 
     :param overwrite: whether `target` may exist: what else is in it stays, and files in the way are
         replaced.
+    :param replication: of every new file; None for the policy of its folder.
+    :param attributes: content type and metadata for every new file, instead of its source's.
     :param report: told of what fails, and the others go on; without it the first error ends all.
     """
     report = report or Report(expected=_ignore, moved=_ignore, failed=_fail)
@@ -36,29 +41,31 @@ async def copy_folder(
     top = await client.stat(source)
     if not top.is_folder:
         raise NotAFolder("this is a file, not a folder", source)
-    work = _Copying(client, len(source.rstrip("/")), target, overwrite, report)
+    template = Joint(
+        context=client.context,
+        path=target,
+        overwrite=overwrite,
+        replication=replication,
+        attributes=attributes,
+    )
+    work = _Copying(client, len(source.rstrip("/")), template, report)
     async with Window(FILES_IN_FLIGHT) as files:
         await visit_all([top], partial(work.visit, files))
 
 
-async def copy_entry(
-    client: Names, entry: Stat, path: str, *, overwrite: bool, replication: int | None = None
-) -> None:
-    """Copy a file or link to `path`. A link is not followed."""
-    if entry.kind == "link":
-        ingest = FileWriter(
-            context=client.context,
-            path=path,
-            replication=None,
-            overwrite=overwrite,
-            attributes=entry.attributes(),
-        )
-        await ingest.from_bytes(b"")
-    else:
-        joint = Joint(
-            context=client.context, path=path, overwrite=overwrite, replication=replication
-        )
-        await joint.copy(entry.path)
+async def copy_entry(entry: Stat, target: Joint) -> None:
+    """Copy a file or link. A link is not followed."""
+    if entry.kind != "link":
+        await target.copy(entry.path)
+        return
+    writer = FileWriter(
+        context=target.context,
+        path=target.path,
+        replication=None,
+        overwrite=target.overwrite,
+        attributes=entry.attributes(),
+    )
+    await writer.from_bytes(b"")
 
 
 def _ignore(size: int) -> None:
@@ -73,15 +80,13 @@ class _Copying:
     """One copy of a folder.
 
     :param skip: how many characters of a path are those of the source itself.
+    :param template: the target folder's path, and the options for every file.
     """
 
-    def __init__(
-        self, client: Names, skip: int, target: str, overwrite: bool, report: Report
-    ) -> None:
+    def __init__(self, client: Names, skip: int, template: Joint, report: Report) -> None:
         self._client = client
         self._skip = skip
-        self._target = target.rstrip("/")
-        self._overwrite = overwrite
+        self._template = template
         self._report = report
 
     async def visit(self, files: Window, folder: Stat, below: list[Stat]) -> None:
@@ -100,13 +105,15 @@ class _Copying:
 
     async def _make(self, folder: Stat) -> None:
         request = MakeFolder(
-            path=self._path(folder), parents=self._overwrite, attributes=folder.attributes()
+            path=self._path(folder),
+            parents=self._template.overwrite,
+            attributes=folder.attributes(),
         )
         await self._client.context.session.change(request, Node)
 
     async def _copy(self, entry: Stat) -> None:
-        await copy_entry(self._client, entry, self._path(entry), overwrite=self._overwrite)
+        await copy_entry(entry, replace(self._template, path=self._path(entry)))
         self._report.kept(entry.size)
 
     def _path(self, entry: Stat) -> str:
-        return self._target + entry.path[self._skip :]
+        return self._template.path.rstrip("/") + entry.path[self._skip :]

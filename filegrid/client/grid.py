@@ -485,13 +485,28 @@ class GridClient(Names, Supervision):
         :param content_type: and `metadata`: instead of both that `source` has.
         :param if_version: only if `source` still has this version, of :attr:`Stat.version`.
         :param if_target_version: replace `target`, but only this version of it.
-        :param recursive: a folder with all that is in it, file by file; `overwrite` is all that can
-            be said with it. What was copied before an error stays.
+        :param recursive: also copy a folder, file by file; the other options apply to every file.
+            Files copied before an error stay.
+        :raises InvalidRequest: if a version is given for a folder.
         :raises AlreadyExists: where `target` exists and `overwrite` is false.
         :raises VersionConflict: where one of them has another version by now.
         """
-        if recursive:
-            await copy_folder(self, source, target, overwrite=overwrite)
+        attributes = of_words(target, content_type, metadata)
+        if recursive and (await self.stat(source)).is_folder:
+            if if_version is not None or if_target_version is not None:
+                raise InvalidRequest(
+                    "a folder copy cannot be conditional on a version",
+                    normal(source),
+                    advice="copy its files one by one",
+                )
+            await copy_folder(
+                self,
+                source,
+                target,
+                overwrite=overwrite,
+                replication=replication,
+                attributes=attributes,
+            )
             return await self.stat(target)
         joint = Joint(
             context=self.context,
@@ -499,7 +514,7 @@ class GridClient(Names, Supervision):
             overwrite=overwrite,
             replication=replication,
             if_version=if_target_version,
-            attributes=of_words(target, content_type, metadata),
+            attributes=attributes,
         )
         return await joint.copy(normal(source), if_version)
 

@@ -18,7 +18,7 @@ from filegrid.client.upload import StreamUpload, Upload
 from filegrid.client.writer import FileWriter
 from filegrid.errors import InvalidRequest, IsAFolder
 from filegrid.levels import Level
-from filegrid.model import BLOCK_BYTES
+from filegrid.model import BLOCK_BYTES, MAX_REPLICATION
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire.values_pb2 import Attributes, CopyFile, Node
 
@@ -51,6 +51,10 @@ class Joint:
     replication: int | None = None
     if_version: int | None = None
     attributes: Attributes | None = None
+
+    def __post_init__(self) -> None:
+        if self.replication is not None and not 1 <= self.replication <= MAX_REPLICATION:
+            raise InvalidRequest(f"replication must be 1 to {MAX_REPLICATION}", self.path)
 
     async def copy(self, source: str, if_version: int | None = None) -> Stat:
         """:param if_version: that the source must have."""

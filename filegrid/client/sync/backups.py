@@ -16,6 +16,7 @@ from filegrid.client.attributes import PERMISSION_BITS
 from filegrid.client.copying import copy_entry
 from filegrid.client.download import new_token
 from filegrid.client.grid import GridClient
+from filegrid.client.joint import Joint
 from filegrid.client.local import local_errors
 from filegrid.client.partial import partial_name
 from filegrid.client.paths import normal
@@ -61,7 +62,7 @@ class GridBackups(Backups):
         if parent not in self._made:
             await self._client.mkdir(parent, parents=True)
             self._made.add(parent)
-        await copy_entry(self._client, pair.stat, path, overwrite=True)
+        await copy_entry(pair.stat, Joint(context=self._client.context, path=path, overwrite=True))
 
 
 class LocalBackups(Backups):
