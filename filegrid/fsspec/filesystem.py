@@ -5,21 +5,24 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from fsspec.callbacks import DEFAULT_CALLBACK
 from fsspec.compression import compr
 from fsspec.core import get_compression
-from fsspec.spec import AbstractFileSystem
-from fsspec.utils import isfilelike, stringify_path
+from fsspec.implementations.local import LocalFileSystem
+from fsspec.utils import isfilelike
 
 from filegrid.client import AnyPath, Grid, GridWriter, text_of
 from filegrid.client_config import find_client_config, load_client
 from filegrid.errors import GridError, IsAFolder
+from filegrid.fsspec import options
 from filegrid.fsspec.connections import connected
 from filegrid.fsspec.files import CachedFile, CompressedFile, ReadFile, TransactionFile
 from filegrid.fsspec.names import Names
-from filegrid.fsspec.transfers import Pairs, download, upload
+from filegrid.fsspec.plans import plan
+from filegrid.fsspec.transfers import download, transfer_all, upload
 from filegrid.fsspec.verbs import do_all, make, read_ranges
 
 
@@ -40,9 +43,9 @@ class GridFileSystem(Names):
         self,
         config: str | os.PathLike[str] | None = None,
         timeout_seconds: float | None = None,
-        **options: Any,
+        **kwargs: Any,
     ) -> None:
-        super().__init__(**options)
+        super().__init__(**kwargs)
         told = None if config is None else os.fspath(config)
         self._config = find_client_config(told, os.environ).absolute()
         self._timeout_seconds = timeout_seconds
@@ -99,11 +102,14 @@ class GridFileSystem(Names):
                 cache_options=cache_options,
             )
         if mode == "ab":
+            choices = options.select(choices, options.APPEND)
             if not self.exists(parent := self._parent(path)):
                 self.makedirs(parent, exist_ok=True)
             begin = partial(client.open_append, path, **choices)
         elif mode in ("wb", "xb"):
-            begin = partial(client.open_write, path, overwrite=mode == "wb", **choices)
+            choices = options.select(choices, options.OPEN)
+            choices["overwrite"] = choices["overwrite"] and mode == "wb"
+            begin = partial(client.open_write, path, **choices)
         else:
             raise ValueError(f"files are opened to read, write or append, not as {mode!r}")
         upload = self._run(partial(make, client, path, begin))
@@ -155,23 +161,23 @@ class GridFileSystem(Names):
         return found
 
     def pipe_file(self, path: AnyPath, value: Any, mode: str = "overwrite", **choices: Any) -> None:
-        if self._intrans:
-            super().pipe_file(path, value, mode=mode, **choices)
-        else:
-            self._run(lambda: self._write(path, value, mode, **choices))
+        self.pipe({path: value}, mode=mode, **choices)
 
-    def pipe(self, path: Any, value: Any = None, **choices: Any) -> None:
-        if isinstance(path, dict) and not self._intrans:
-            self._run(lambda: do_all(partial(self._write, *one, **choices) for one in path.items()))
-        else:
-            super().pipe(path if isinstance(path, dict) else text_of(path), value, **choices)
+    def pipe(self, path: Any, value: Any = None, mode: str = "overwrite", **choices: Any) -> None:
+        choices = options.select(options.with_mode(mode, choices), options.WRITE)
+        values = path if isinstance(path, dict) else {text_of(path): value}
+        if not self._intrans:
+            self._run(
+                lambda: do_all(partial(self._write, *one, **choices) for one in values.items())
+            )
+            return
+        for name, data in values.items():
+            with self.open(name, "wb", **choices) as file:
+                file.write(data)
 
-    async def _write(
-        self, path: AnyPath, value: Any, mode: str = "overwrite", **choices: Any
-    ) -> object:
+    async def _write(self, path: AnyPath, value: Any, **choices: Any) -> object:
         name, client = self._strip_protocol(path), self.grid.client
-        work = partial(client.write_bytes, name, value, overwrite=mode != "create", **choices)
-        return await make(client, name, work)
+        return await make(client, name, partial(client.write_bytes, name, value, **choices))
 
     def get_file(
         self,
@@ -182,9 +188,10 @@ class GridFileSystem(Names):
         **kwargs: Any,
     ) -> None:
         path = self._strip_protocol(rpath)
+        choices = options.select(kwargs, options.GET)
         outfile = lpath if isfilelike(lpath) else outfile
         if outfile is None:
-            self._run(partial(download, self.grid.client, path, lpath, callback))
+            self._run(partial(download, self.grid.client, path, lpath, callback, **choices))
             return
         for piece in self.grid.stream(path):
             outfile.write(piece)
@@ -200,19 +207,27 @@ class GridFileSystem(Names):
         **kwargs: Any,
     ) -> None:
         """Many files at the same time."""
-        pairs, rpath, lpath = Pairs(self), stringify_path(rpath), stringify_path(lpath)
-        AbstractFileSystem.get(pairs, rpath, lpath, recursive=recursive, maxdepth=maxdepth)
-        pairs.move(download, callback)
+        verb = partial(download, **options.select(kwargs, options.GET))
+        pairs = plan(self, rpath, LocalFileSystem(), lpath, recursive, maxdepth)
+        self._run(partial(transfer_all, self.grid.client, verb, pairs, callback))
 
     def put_file(
-        self, lpath: Any, rpath: AnyPath, callback: Any = DEFAULT_CALLBACK, **choices: Any
+        self,
+        lpath: Any,
+        rpath: AnyPath,
+        callback: Any = DEFAULT_CALLBACK,
+        mode: str = "overwrite",
+        **choices: Any,
     ) -> None:
-        """:param choices: as of :func:`.transfers.upload`."""
+        """Upload one file, with the options of :meth:`filegrid.client.grid.GridClient.put`."""
         path = self._strip_protocol(rpath)
-        if self._intrans:
-            super().put_file(lpath, path, callback, **choices)
-        else:
+        choices = options.select(options.with_mode(mode, choices), options.PUT)
+        if not self._intrans:
             self._run(partial(upload, self.grid.client, lpath, path, callback, **choices))
+        elif Path(lpath).is_dir():
+            self.makedirs(path, exist_ok=True)
+        else:
+            super().put_file(lpath, path, callback, **choices)
 
     def put(
         self,
@@ -221,13 +236,17 @@ class GridFileSystem(Names):
         recursive: bool = False,
         callback: Any = DEFAULT_CALLBACK,
         maxdepth: int | None = None,
+        mode: str = "overwrite",
         **choices: Any,
     ) -> None:
         """Many files at the same time."""
-        lpath, rpath = stringify_path(lpath), stringify_path(rpath)
-        if self._intrans:
-            super().put(lpath, rpath, recursive, callback, maxdepth, **choices)
+        choices = options.select(options.with_mode(mode, choices), options.PUT)
+        pairs = plan(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth)
+        if not self._intrans:
+            verb = partial(upload, **choices)
+            self._run(partial(transfer_all, self.grid.client, verb, pairs, callback))
             return
-        pairs = Pairs(self)
-        AbstractFileSystem.put(pairs, lpath, rpath, recursive=recursive, maxdepth=maxdepth)
-        pairs.move(partial(upload, **choices), callback)
+        callback.set_size(len(pairs))
+        for source, target in callback.wrap(pairs):
+            with callback.branched(source, target) as child:
+                self.put_file(source, target, child, **choices)

@@ -2,25 +2,22 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Iterator
 from datetime import datetime, timezone
 from functools import partial
-from itertools import groupby
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, TypeVar
 
-from fsspec.core import has_magic
 from fsspec.spec import AbstractFileSystem
-from fsspec.utils import stringify_path
 
 from filegrid.client import AnyPath, Grid, Stat, Work, text_of
 from filegrid.errors import InvalidPath, NoSuchPath, NotAFolder, Unavailable
-from filegrid.fsspec.transfers import Pairs, duplicate
-from filegrid.fsspec.verbs import do_all, list_below, look, make, remove_empty
+from filegrid.fsspec import options
+from filegrid.fsspec.moves import move_all, rename, with_contents
+from filegrid.fsspec.plans import expand, goes_into, is_list, is_pattern, plan
+from filegrid.fsspec.transfers import duplicate, transfer_all
+from filegrid.fsspec.verbs import list_below, look, make, remove_deepest_first
 
 T = TypeVar("T")
-
-Coro: TypeAlias = Coroutine[Any, Any, None]
 
 
 class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
@@ -77,6 +74,16 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
 
     def glob(self, path: Any, maxdepth: int | None = None, **kwargs: Any) -> Any:
         return super().glob(text_of(path), maxdepth, **kwargs)
+
+    def expand_path(
+        self,
+        path: Any,
+        recursive: bool = False,
+        maxdepth: int | None = None,
+        **kwargs: Any,
+    ) -> list[str]:
+        """Expand patterns and, if `recursive`, folders. An existing path is never a pattern."""
+        return expand(self, path, recursive, maxdepth)
 
     def walk(
         self,
@@ -152,7 +159,8 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
     def cp_file(self, path1: AnyPath, path2: AnyPath, **kwargs: Any) -> None:
         """No byte is moved."""
         source, target = self._strip_protocol(path1), self._strip_protocol(path2)
-        self._run(partial(duplicate, self.grid.client, source, target))
+        chosen = options.select(kwargs, options.COPY)
+        self._run(partial(duplicate, self.grid.client, source, target, **chosen))
 
     def copy(
         self,
@@ -164,9 +172,10 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         **kwargs: Any,
     ) -> None:
         """Many files at the same time; no byte is moved."""
-        pairs, path1, path2 = Pairs(self), stringify_path(path1), stringify_path(path2)
-        AbstractFileSystem.copy(pairs, path1, path2, recursive=recursive, maxdepth=maxdepth)
-        pairs.move(duplicate, skip=(on_error or ("ignore" if recursive else "raise")) == "ignore")
+        verb = partial(duplicate, **options.select(kwargs, options.COPY))
+        pairs = plan(self, path1, self, path2, recursive, maxdepth)
+        skip = (on_error or ("ignore" if recursive else "raise")) == "ignore"
+        self._run(partial(transfer_all, self.grid.client, verb, pairs, skip_missing=skip))
 
     def mv(
         self,
@@ -176,25 +185,32 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         maxdepth: int | None = None,
         **kwargs: Any,
     ) -> None:
-        """One file or folder is given its new path in one step, into `path2` if that is a folder;
-        several are copied, and then removed: those that were there before, and folders only where
-        nothing else is in them."""
-        if isinstance(path1, list) or has_magic(os.fspath(path1)) or maxdepth is not None:
-            if isinstance(path1, list) and isinstance(path2, list):
-                paths = self._strip_protocol(path1)  # as they are
-            else:
-                paths = self.expand_path(path1, recursive=recursive, maxdepth=maxdepth)
-            self.copy(path1, path2, recursive=recursive, maxdepth=maxdepth, on_error="raise")
-            self._remove_each(paths, partial(remove_empty, self.grid.client))
-            return
-        source, target = self._strip_protocol(path1), self._strip_protocol(path2)
-        if source == target:
-            return
-        if os.fspath(path2).endswith("/") or self.isdir(target):
-            target = f"{target.rstrip('/')}/{source.rpartition('/')[2]}"
-        client = self.grid.client
-        work = partial(client.rename, source, target, overwrite=True)
-        self._run(partial(make, client, target, work, source))
+        """Move files and folders to the paths that :meth:`copy` would give them.
+
+        A named folder moves with its contents even without `recursive`. One file, or one folder
+        that is not merged into another, moves atomically. Otherwise each file moves atomically, and
+        a source may be the target of another file.
+
+        :raises InvalidRequest: if two files would get the same path. Nothing is moved.
+        """
+        chosen, client = options.select(kwargs, options.MOVE), self.grid.client
+        is_named = not is_list(path1) and not is_pattern(self, self._strip_protocol(path1))
+        if is_named and not is_list(path2) and maxdepth is None:
+            source, target = self._strip_protocol(path1), self._strip_protocol(path2)
+            is_folder = self.isdir(source)
+            if source != target and goes_into(path1 if is_folder else source, self, path2):
+                target = f"{target.rstrip('/')}/{source.rpartition('/')[2]}"
+            if source == target:
+                self._look(source)  # it must exist
+                return
+            if not (is_folder and self.isdir(target)):
+                self._run(partial(rename, client, source, target, **chosen))
+                return
+            recursive = True
+        pairs = plan(self, path1, self, path2, recursive, maxdepth)
+        if is_list(path1) and is_list(path2):
+            pairs = self._run(partial(with_contents, client, pairs, maxdepth))
+        self._run(partial(move_all, client, pairs, **chosen))
 
     def rmdir(self, path: AnyPath) -> None:
         stat = self.grid.stat(self._strip_protocol(path))
@@ -205,21 +221,17 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
     def rm_file(self, path: AnyPath) -> None:
         self.grid.remove(self._strip_protocol(path))
 
-    def rm(self, path: Any, recursive: bool = False, maxdepth: int | None = None) -> None:
-        if maxdepth is not None:
-            super().rm(path, recursive=recursive, maxdepth=maxdepth)
+    def rm(
+        self, path: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
+    ) -> None:
+        """Remove paths and the matches of patterns. An existing path is never a pattern."""
+        chosen, client = options.select(kwargs, options.REMOVE), self.grid.client
+        if is_list(path) and not path:
             return
-        remove = partial(self.grid.client.remove, recursive=recursive)
-        self._remove_each(self.expand_path(path), remove)
-
-    def _remove_each(self, paths: list[str], remove: Callable[[str], Coro]) -> None:
-        deepest_first = sorted(paths, key=_depth, reverse=True)
-        for _, level in groupby(deepest_first, _depth):
-            self._run(partial(do_all, [partial(remove, one) for one in level]))
-
-
-def _depth(path: str) -> int:
-    return path.count("/")
+        is_whole = recursive and maxdepth is None
+        paths = expand(self, path, recursive and not is_whole, maxdepth)
+        remove = partial(client.remove, recursive=is_whole, **chosen)
+        self._run(partial(remove_deepest_first, paths, remove))
 
 
 def _omit(error: OSError) -> None:

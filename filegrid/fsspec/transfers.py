@@ -11,6 +11,7 @@ from typing import Any
 from fsspec.callbacks import DEFAULT_CALLBACK
 
 from filegrid.client import GridClient
+from filegrid.fsspec.plans import Pairs
 from filegrid.fsspec.verbs import do_all, look, make
 
 
@@ -19,7 +20,6 @@ async def upload(
     source: Any,
     path: str,
     callback: Any = DEFAULT_CALLBACK,
-    mode: str = "overwrite",
     **choices: Any,
 ) -> None:
     """A file of this machine; of a folder, only itself.
@@ -32,12 +32,12 @@ async def upload(
         await client.mkdir(path, parents=True)
         return
     callback.set_size(info.st_size)
-    choices |= {"overwrite": mode != "create", "moved": callback.relative_update}
+    choices["moved"] = callback.relative_update
     await make(client, path, partial(client.put, local, path, **choices))
 
 
 async def download(
-    client: GridClient, path: str, target: Any, callback: Any = DEFAULT_CALLBACK
+    client: GridClient, path: str, target: Any, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
     """To a file of this machine; of a folder, only itself."""
     stat, local = await look(client, path), Path(target)
@@ -45,62 +45,49 @@ async def download(
     await client.runtime.threads.run(partial(folder.mkdir, parents=True, exist_ok=True))
     if not stat.is_folder:
         callback.set_size(stat.size)
-        await client.get(path, local, moved=callback.relative_update)
+        await client.get(path, local, moved=callback.relative_update, **choices)
 
 
 async def duplicate(
-    client: GridClient, source: str, target: str, callback: Any = DEFAULT_CALLBACK
+    client: GridClient, source: str, target: str, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
     """Within the grid, which moves no byte; of a folder, only itself."""
     if (await look(client, source)).is_folder:
         await client.mkdir(target, parents=True)
     else:
-        work = partial(client.copy, source, target, overwrite=True)
+        work = partial(client.copy, source, target, **choices)
         await make(client, target, work, source)
 
 
-class Pairs:
-    """Stands in for a file system where fsspec goes from one file to the next: it notes what is to
-    go where, so that all can go at the same time."""
+async def transfer_all(
+    client: GridClient,
+    verb: Callable[..., Coroutine[Any, Any, None]],
+    pairs: Pairs,
+    callback: Any = DEFAULT_CALLBACK,
+    *,
+    skip_missing: bool = False,
+) -> None:
+    """Run :func:`upload`, :func:`download` or :func:`duplicate` for each pair.
 
-    def __init__(self, fs: Any) -> None:
-        self._fs = fs
-        self._noted: list[tuple[Any, Any]] = []
+    Pairs run concurrently, unless a target is another pair's source or target: then order matters.
 
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._fs, name)
+    :param skip_missing: skip sources that do not exist.
+    """
+    callback.set_size(len(pairs))
 
-    def cp_file(self, source: Any, target: Any, **kwargs: Any) -> None:
-        self._noted.append((self._strip_protocol(source), self._strip_protocol(target)))
+    async def one(source: str, target: str) -> None:
+        with callback.branched(source, target) as child:
+            try:
+                await verb(client, source, target, child)
+            except FileNotFoundError:
+                if not skip_missing:
+                    raise
+        callback.relative_update(1)
 
-    def get_file(self, source: Any, target: Any, **kwargs: Any) -> None:
-        self._noted.append((self._strip_protocol(source), target))
-
-    def put_file(self, source: Any, target: Any, **kwargs: Any) -> None:
-        self._noted.append((source, self._strip_protocol(target)))
-
-    def move(
-        self,
-        verb: Callable[..., Coroutine[Any, Any, None]],
-        callback: Any = DEFAULT_CALLBACK,
-        *,
-        skip: bool = False,
-    ) -> None:
-        """Let them go.
-
-        :param verb: one of those above.
-        :param skip: those whose source is gone by now.
-        """
-        client = self.grid.client
-        callback.set_size(len(self._noted))
-
-        async def one(source: Any, target: Any) -> None:
-            with callback.branched(source, target) as child:
-                try:
-                    await verb(client, source, target, child)
-                except FileNotFoundError:
-                    if not skip:
-                        raise
-            callback.relative_update(1)
-
-        self._run(partial(do_all, [partial(one, *pair) for pair in self._noted]))
+    moved = [pair for pair in pairs if pair[0] != pair[1]]
+    targets = {target for _, target in moved}
+    if len(targets) == len(moved) and targets.isdisjoint(source for source, _ in moved):
+        await do_all(partial(one, *pair) for pair in pairs)
+    else:
+        for pair in pairs:
+            await one(*pair)

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
-from typing import TypeAlias, TypeVar
+from functools import partial
+from itertools import groupby
+from typing import Any, TypeAlias, TypeVar
 
 from filegrid.client import FILES_IN_FLIGHT, Content, GridClient, Stat, Window, Work, visit_all
 from filegrid.errors import FolderNotEmpty, GridError, NoSuchPath, NotAFolder, Unavailable
@@ -107,6 +109,18 @@ async def remove_empty(client: GridClient, path: str) -> None:
     """A file, or a folder if nothing is in it."""
     with suppress(FolderNotEmpty):
         await client.remove(path)
+
+
+async def remove_deepest_first(
+    paths: Iterable[str], remove: Callable[[str], Coroutine[Any, Any, None]]
+) -> None:
+    """Call `remove` for each path, for the contents of a folder before the folder."""
+    for _, level in groupby(sorted(sorted(paths), key=_depth, reverse=True), _depth):
+        await do_all([partial(remove, path) for path in level])
+
+
+def _depth(path: str) -> int:
+    return path.count("/")
 
 
 async def do_all(works: Iterable[Work[object]]) -> None:

@@ -14,7 +14,7 @@ from upath.registry import get_upath_class
 
 from filegrid.client.writer import FileWriter
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder, Unavailable
-from filegrid.fsspec import filesystem
+from filegrid.fsspec import filesystem, names
 from filegrid.fsspec.path import GridPath
 from filegrid.protocol.wire.values_pb2 import Attributes
 from tests.fsspec.case import FileSystemCase
@@ -178,15 +178,16 @@ class Names(FileSystemCase):
         fs.mv("/a", "/new/", recursive=True, maxdepth=2)
         self.assertEqual(fs.find("/a"), ["/a/b/deep/h"])
         self.assertIn("/new/a/b/g", fs.find("/new"))
-        copy = fs.copy
+        move_all = names.move_all
 
-        def copy_late(source: str, target: str, **choices: Any) -> None:
-            copy(source, target, **choices)
-            fs.pipe("/new/a/late", b"")
+        async def move_late(*args: Any, **choices: Any) -> None:
+            await self.client.write_bytes("/new/a/b/late", b"")
+            await move_all(*args, **choices)
 
-        self.patch(fs, "copy", copy_late)
+        patch = self.patch(names, "move_all", move_late)
         fs.mv("/new/a/*", "/third/", recursive=True)
-        self.assertEqual(fs.find("/new"), ["/new/a/late"])
+        self.assertEqual(fs.find("/new"), ["/new/a/b/late"])
+        patch.restore()
         fs.pipe({"/some/x[1]": b"", "/some/x1": b""})
         fs.mv(["/some/x[1]"], ["/new/x"])  # names, and no patterns
         self.assertEqual(fs.find("/some"), ["/some/x1"])
