@@ -6,7 +6,7 @@ from functools import partial
 
 import click
 
-from filegrid.cli.grid import grid_paths, into_folder, open_grid
+from filegrid.cli.grid import grid_paths, into_folder, open_grid, reject_same_names
 from filegrid.cli.progress import progress
 from filegrid.errors import GridError, IsAFolder, NotAFolder
 from filegrid.model import split_path
@@ -28,6 +28,8 @@ def cp(sources: tuple[str, ...], target: str, recursive: bool, force: bool) -> N
     """
     from filegrid.client.tree import copy_folder
 
+    if force:
+        reject_same_names(sources)
     with open_grid() as grid, progress(target) as report:
         if len(sources) > 1 and not grid.stat(target).is_folder:
             raise NotAFolder("several files are copied into a folder", target)

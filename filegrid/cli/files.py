@@ -7,7 +7,7 @@ from pathlib import Path
 
 import click
 
-from filegrid.cli.grid import as_json, each, grid_paths, into_folder, open_grid
+from filegrid.cli.grid import as_json, each, grid_paths, into_folder, open_grid, reject_same_names
 from filegrid.cli.local_path import STDIO, Local
 from filegrid.cli.output import Invocation, print_json, standard_input
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder
@@ -34,6 +34,8 @@ def mv(sources: tuple[str, ...], target: str, force: bool) -> None:
 
     Each is one step, however much a folder holds.
     """
+    if force:
+        reject_same_names(sources)
     with open_grid() as grid:
         if len(sources) > 1 and not grid.stat(target).is_folder:
             raise NotAFolder("several are moved into a folder", target)

@@ -85,6 +85,8 @@ def find(
 
     The time is that of the file where it came from, if that is known, or else when it came.
     """
+    if null and as_json:
+        raise click.UsageError("-0 and --json cannot be used together")
 
     def matches(entry: Stat) -> bool:
         changed = entry.mtime if entry.modified is None else entry.modified

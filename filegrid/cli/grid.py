@@ -9,7 +9,7 @@ import click
 
 from filegrid.cli.output import Invocation, error_line, note
 from filegrid.cli.waiting import tell
-from filegrid.errors import GridError
+from filegrid.errors import AlreadyExists, GridError
 from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
 
 if TYPE_CHECKING:
@@ -121,6 +121,22 @@ def each(
                 error.advice = option[1] or error.advice
             failures.add(error)
     failures.end()
+
+
+def reject_same_names(sources: tuple[str, ...]) -> None:
+    """Reject sources that would replace each other in one target folder.
+
+    :raises AlreadyExists: if two different paths end in the same name.
+    """
+    first: dict[str, list[str]] = {}
+    for source in sources:
+        names = [*split_path(source, MAX_FOUND_PATH_BYTES)]
+        if names and first.setdefault(names[-1], names) != names:
+            raise AlreadyExists(
+                "another source has the same name, and one would replace the other",
+                source,
+                advice="give them different targets",
+            )
 
 
 def into_folder(grid: Grid, target: str, name: str) -> str:

@@ -41,10 +41,12 @@ def drain(targets: list[str], dry_run: bool, wait: bool, as_json: bool) -> None:
     it any more. A dead one that never comes back is written off so. A rack (rack:dc1/r2) means the
     servers that are in it now.
     """
+    if wait and dry_run:
+        raise click.UsageError("--wait and --dry-run cannot be used together")
     with open_grid() as grid:
         found = grid.drain(*targets, dry_run=dry_run)
         shown = None
-        while wait and not dry_run and any(one["state"] != "drained" for one in found):
+        while wait and any(one["state"] != "drained" for one in found):
             if found != shown and not as_json:
                 show_drains(found)
             shown = found

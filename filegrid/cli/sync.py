@@ -71,13 +71,12 @@ def sync(
     """
     from filegrid.client.sync.run import sync
 
-    is_told = (dry_run or verbose) and not as_json
     done: Synced | None = None
     with open_grid() as grid:
         try:
             with progress(target, minds_left_out=False) as report:
-                if is_told:
-                    report = replace(report, did=_tell)
+                if verbose or (dry_run and not as_json):
+                    report = replace(report, did=partial(_print_action, to_stderr=as_json))
                 work = partial(
                     sync,
                     grid.client,
@@ -99,8 +98,8 @@ def sync(
                 click.echo(summary(done, dry_run=dry_run))
 
 
-def _tell(what: str, path: str) -> None:
-    click.echo(f"{what:<6} {shown(path)}")
+def _print_action(action: str, path: str, *, to_stderr: bool) -> None:
+    click.echo(f"{action:<6} {shown(path)}", err=to_stderr)
 
 
 def summary(done: Synced, *, dry_run: bool) -> str:

@@ -14,7 +14,7 @@ from filegrid.cli.grid import grid_paths, into_folder, note_too_few_servers, ope
 from filegrid.cli.local_path import STDIO, Local
 from filegrid.cli.output import standard_input
 from filegrid.cli.progress import progress
-from filegrid.errors import IsAFolder
+from filegrid.errors import IsAFolder, NoSuchPath
 from filegrid.model import MAX_REPLICATION
 
 if TYPE_CHECKING:
@@ -98,6 +98,9 @@ def put(
             target = (
                 path if sources[0] == STDIO else into_folder(grid, path, grid_name(sources[0].name))
             )
+            asks_more = force or replication or content_type or said
+            if checksum and not asks_more and has_same_bytes(grid, sources[0], target):
+                return
             put_one(
                 grid,
                 sources[0],
@@ -119,6 +122,19 @@ def pairs(texts: tuple[str, ...]) -> dict[str, str]:
             raise click.UsageError(f"--meta takes KEY=VALUE, not {text!r}")
         found[key] = value
     return found
+
+
+def has_same_bytes(grid: Grid, local: Path, path: str) -> bool:
+    """Return whether `local` and `path` are both regular files with the same digest."""
+    from filegrid.client.comparing import is_same
+
+    try:
+        stat = grid.stat(path)
+    except NoSuchPath:
+        return False
+    if local == STDIO or stat.kind != "file" or not local.is_file():
+        return False
+    return grid.runner.run(lambda: is_same(grid.client.context.runtime, local, stat))
 
 
 def put_one(grid: Grid, local: Path, target: str, **choices: Any) -> None:
@@ -196,6 +212,8 @@ def get(paths: tuple[str, ...], local: Path, recursive: bool, force: bool, check
         target = local / local_name(found.name) if local.is_dir() else local
         if is_stream(target):
             grid.get(path, target)
+            return
+        if checksum and not force and has_same_bytes(grid, target, path):
             return
         with progress(path) as report:
             report.expect_all(1, found.size)
