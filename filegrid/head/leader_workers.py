@@ -100,6 +100,7 @@ class LeaderWorkers:
             propose=propose,
             log_time_ms=term.log_time_ms,
             period_seconds=settings.grid.ticket_seconds,
+            servers_have_keys=fleet.roster.all_have_ticket_keys,
         )
         self.watches = Watches(
             runtime, namespace, check=lambda: term.upgrade.check(_NEEDS_CHANGE_HISTORY)

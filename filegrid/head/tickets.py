@@ -38,6 +38,7 @@ class Tickets(Worker):
     :param log_time_ms: of the log, now.
     :param period_seconds: each period costs an entry of the log, and everybody who reads on one
         more question.
+    :param servers_have_keys: whether all live chunk servers have received the secrets.
     """
 
     def __init__(
@@ -48,12 +49,17 @@ class Tickets(Worker):
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         log_time_ms: Callable[[], int],
         period_seconds: float,
+        servers_have_keys: Callable[[], bool],
     ) -> None:
         self._view = view
         self._secret_bytes = secret_bytes
         self._propose = propose
         self._log_time_ms = log_time_ms
         self._period_ms = 1000 * period_seconds
+        self._servers_have_keys = servers_have_keys
+        # Later secrets reach the servers long before they are used. The first one does not, and
+        # after a restore the servers still check tickets with the secrets of the old lineage.
+        self._distributing_first_secret = False
         # Looked up again once something was applied that is about them.
         self._known: tuple[Keys, int] | None = None
         self._is_open: bool | None = None
@@ -69,7 +75,7 @@ class Tickets(Worker):
         """What makes the caller's tickets; empty ones where nobody needs any.
 
         :raises UnsupportedVersion: where his release does not know what to do with them.
-        :raises Busy: where the first secret is still on its way into the log.
+        :raises Busy: where the first secret is still on its way into the log or to the servers.
         """
         if self._nobody_needs_any:
             return _no_ticket
@@ -81,8 +87,12 @@ class Tickets(Worker):
                 advice=f"install release {RELEASES[Level.RIGHTS]} or a later one",
             )
         keys, _ = self._find()
-        if not keys:
-            raise Busy("the grid has its first grants", retry_after_seconds=SOON_SECONDS)
+        if keys and self._distributing_first_secret:
+            self._distributing_first_secret = not self._servers_have_keys()
+        if not keys or self._distributing_first_secret:
+            raise Busy(
+                "the chunk servers cannot check tickets yet", retry_after_seconds=SOON_SECONDS
+            )
         return keys.maker(caller.peer.name)
 
     def word(self) -> TicketKeys | None:
@@ -101,6 +111,7 @@ class Tickets(Worker):
         is_over = begun_ms == TO_END or self._log_time_ms() - begun_ms >= self._period_ms
         if keys and not is_over:
             return
+        self._distributing_first_secret |= not keys
         change = journal.BeginTicketPeriod()
         if keys.newest < keys.period // SECRET_PERIODS + 2:  # one in use, and the next one
             change.secret = self._secret_bytes(SECRET_BYTES)

@@ -192,6 +192,17 @@ class Restoring(RestoreCase):
         with self.assertRaises(NotPermitted):
             self.read("/f")
 
+    def test_first_read(self) -> None:
+        """The first read waits until the chunk servers have the new lineage's ticket secret."""
+        self.run_(self.operator.grant("client-1", "change", "/"))
+        self.put("/f", content(1000))
+        self.grid.advance(2)
+        self.back_up()
+        self.lose_heads()
+        self.begin_lineage(self.grid.head, had_grants=True)
+        self.grid.wait(self.grid.head.start())
+        self.assertEqual(self.read("/f"), content(1000))
+
     def test_grants_are_lost(self) -> None:
         """Where there were some, nobody gets more by that: operators grant them anew."""
         self.put("/f", b"x")

@@ -145,6 +145,10 @@ class Roster:
             if self._leadership is None and server.link is not None:
                 server.link.close()
 
+    def all_have_ticket_keys(self) -> bool:
+        """Whether every live server can check this head's tickets."""
+        return all(one.has_ticket_keys for one in self if self.state(one.name) is State.LIVE)
+
     def is_gone(self, name: str) -> bool:
         """Whether it was drained and then switched off: nothing of it is expected back."""
         drained = self._registry.standing(name) is Standing.DRAINED
@@ -340,6 +344,7 @@ class Roster:
                 )
                 self._tell_disks(server, load)
                 server.load, server.fenced = load, load.writable
+                server.has_ticket_keys = bool(request.tickets.secrets)
                 self._liveness.heard(server.name, self._runtime.clock.seconds())
             except GridError as error:
                 _log.warn("{name} missed a heartbeat: {error}", name=server.name, error=error)

@@ -16,6 +16,7 @@ class Server:
     :ivar listed: whether it is known as it was when the link came up, and all changes since.
     :ivar is_asked: whether it is being asked for its inventory now.
     :ivar fenced: whether it has stored that this head leads, and will obey no older one (R13).
+    :ivar has_ticket_keys: whether it has answered a heartbeat that carried ticket secrets.
     :ivar link: the link over which it joined, while it is up.
     :ivar lost_disks: how many of its disks are away, with replicas that are not known.
     """
@@ -31,6 +32,7 @@ class Server:
     listed: bool = False
     is_asked: bool = False
     fenced: bool = False
+    has_ticket_keys: bool = False
     lost_disks: int = 0
     load: wire.Load = field(default_factory=wire.Load)
 
