@@ -6,14 +6,10 @@ from dataclasses import replace
 from pathlib import Path
 
 from filegrid.cli.authority import authority_folder, certificate_file
-from filegrid.cli.local_home import Home, load_home, role_of, save_home
-from filegrid.cli.local_make import tls_section
-from filegrid.cli.local_ports import HOST, free_ports
+from filegrid.cli.local_home import Home, load_home, save_home
+from filegrid.cli.local_make import GATEWAY_HOSTS, write_gateway_settings
+from filegrid.cli.local_ports import free_ports
 from filegrid.model import Role
-from filegrid.schema import write_toml
-
-NAMES = (HOST, "localhost")
-"""By which programs of this machine call them."""
 
 
 def keep_gateways(folder: Path, count: int) -> None:
@@ -36,12 +32,5 @@ def _configure(folder: Path, home: Home, name: str, port: int) -> None:
     from filegrid.net.authority import Authority
 
     authority = Authority.load(authority_folder(folder))
-    authority.issue(Role.GATEWAY, name, hosts=NAMES).write(certificate_file(folder, name))
-    heads = [f"{HOST}:{port}" for node, port in home.ports.items() if role_of(node) == "head"]
-    settings = write_toml(
-        {
-            "node": {"name": name, "listen": f"{HOST}:{port}", "heads": heads},
-            "tls": tls_section(folder, folder / "etc", name),
-        }
-    )
-    (folder / "etc" / f"{name}.toml").write_text(settings, encoding="utf-8")
+    authority.issue(Role.GATEWAY, name, hosts=GATEWAY_HOSTS).write(certificate_file(folder, name))
+    write_gateway_settings(folder, home, name, port)

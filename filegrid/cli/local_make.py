@@ -19,6 +19,9 @@ from filegrid.schema import Toml, keys, write_toml
 if TYPE_CHECKING:
     from filegrid.cli.previous_home import PreviousHome
 
+GATEWAY_HOSTS = (HOST, "localhost")
+"""The host names in the certificate of a local gateway."""
+
 _MAKING = ".making"
 
 
@@ -51,11 +54,12 @@ def make_home(
         shape=shape,
         ports=(previous_home and previous_home.ports) or _ports(shape),
         created=previous_home is not None,  # none of its heads is to make a namespace (R1)
+        gateways=previous_home.gateways if previous_home is not None else {},
     )
     corner = folder / _MAKING
     for name in ("etc", "nodes", "run", "log"):
         (corner / name).mkdir(mode=0o700, parents=True)
-    grid_id = _write_certificates(corner, shape, previous_home)
+    grid_id = _write_certificates(corner, home, previous_home)
     _write_configurations(corner, home, grid_id)
     try:
         if previous_home is not None:
@@ -80,7 +84,7 @@ def _ports(shape: Shape) -> dict[str, int]:
     return {node: shape.base_port + place for place, node in enumerate(nodes)}
 
 
-def _write_certificates(folder: Path, shape: Shape, previous_home: PreviousHome | None) -> str:
+def _write_certificates(folder: Path, home: Home, previous_home: PreviousHome | None) -> str:
     """Make the authority and everybody's certificate, as far as they are not inherited; return the
     grid's id."""
     from filegrid.net.authority import Authority
@@ -89,20 +93,19 @@ def _write_certificates(folder: Path, shape: Shape, previous_home: PreviousHome 
     inherited = previous_home is not None and previous_home.leave_certificates(folder)
     if not inherited:
         Authority.create(authority_folder(folder), grid_id)
-    holders = [(Role(role_of(node)), node) for node in shape.nodes()]
+    holders = [(Role(role_of(node)), node) for node in (*home.shape.nodes(), *home.gateways)]
     holders += [(Role.CLIENT, "client"), (Role.OPERATOR, "operator")]
     missing = [one for one in holders if not certificate_file(folder, one[1]).exists()]
     if missing:
         authority = Authority.load(authority_folder(folder))
         for role, name in missing:
-            authority.issue(role, name).write(certificate_file(folder, name))
+            hosts = GATEWAY_HOSTS if role is Role.GATEWAY else ()
+            authority.issue(role, name, hosts=hosts).write(certificate_file(folder, name))
     return grid_id
 
 
 def _write_configurations(folder: Path, home: Home, grid_id: str) -> None:
-    heads: list[str] = [
-        f"{HOST}:{port}" for node, port in home.ports.items() if role_of(node) == "head"
-    ]
+    heads = _head_addresses(home)
     health = [
         f"{node}={HOST}:{port}" for node, port in home.ports.items() if role_of(node) == "health"
     ]
@@ -118,6 +121,23 @@ def _write_configurations(folder: Path, home: Home, grid_id: str) -> None:
     for node, port in home.ports.items():
         sections = _node_sections(folder, home.shape, node, port, heads, health)
         (folder / "etc" / f"{node}.toml").write_text(write_toml(sections), encoding="utf-8")
+    for gateway, port in home.gateways.items():
+        write_gateway_settings(folder, home, gateway, port)
+
+
+def write_gateway_settings(folder: Path, home: Home, name: str, port: int) -> None:
+    """Write the default configuration of a gateway."""
+    settings = write_toml(
+        {
+            "node": {"name": name, "listen": f"{HOST}:{port}", "heads": _head_addresses(home)},
+            "tls": tls_section(folder, folder / "etc", name),
+        }
+    )
+    (folder / "etc" / f"{name}.toml").write_text(settings, encoding="utf-8")
+
+
+def _head_addresses(home: Home) -> list[str]:
+    return [f"{HOST}:{port}" for node, port in home.ports.items() if role_of(node) == "head"]
 
 
 def _node_sections(

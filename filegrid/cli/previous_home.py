@@ -83,6 +83,16 @@ class PreviousHome:
         return self.home.ports if self.home is not None else None
 
     @property
+    def gateways(self) -> dict[str, int]:
+        """The ports of the old grid's gateways, by name; empty if ``home.json`` is lost."""
+        return self.home.gateways if self.home is not None else {}
+
+    @property
+    def nodes(self) -> list[str]:
+        """The names of all nodes of the new grid."""
+        return [*self.shape.nodes(), *self.gateways]
+
+    @property
     def highest_lineage(self) -> int:
         """Of the heads that a chunk server ever obeyed (R12).
 
@@ -134,7 +144,7 @@ class PreviousHome:
         """Settings as they were last, also where somebody changed them since the grid was made."""
         if self.home is None:
             return
-        nodes = [f"etc/{node}.toml" for node in self.home.ports]
+        nodes = [f"etc/{node}.toml" for node in self.nodes]
         for file in ("grid.toml", "operator.toml", *nodes):
             if (self.folder / file).exists():
                 shutil.copy2(self.folder / file, target / file)
@@ -145,6 +155,8 @@ class PreviousHome:
         for name, path in self.chunk_servers.items():
             _inherit(path, target / "nodes" / name)
         for settings in sorted((target / "etc").glob("*.toml")):
+            if settings.stem in self.gateways:
+                continue  # a gateway has no data
             document: dict[str, dict[str, Any]] = read_toml(settings)
             own = {**document["node"], "data": f"../nodes/{settings.stem}"}
             if own.get("disks"):

@@ -6,7 +6,6 @@ import random
 import sqlite3
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from shlex import quote
 from typing import TYPE_CHECKING
 
 import click
@@ -14,7 +13,7 @@ import click
 from filegrid.backup import HEADER_BYTES, STORED_AS
 from filegrid.cli.grid import as_json
 from filegrid.cli.output import print_json, shown
-from filegrid.cli.restore import FIRST_HEAD, New, Old, tell_of_grants
+from filegrid.cli.restore import FirstHead, New, Old, start_advice, tell_of_grants
 from filegrid.cli.surviving_state import newest, revoked, scan
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.schema import expanded
@@ -30,9 +29,10 @@ MAX_SHOWN = 20
 @click.command()
 @New
 @Old
+@FirstHead
 @click.option("--without-backup", is_flag=True, help="Use the chunks alone.")
 @as_json
-def rebuild(home: Path, old: Path, without_backup: bool, as_json: bool) -> None:
+def rebuild(home: Path, old: Path, head: str, without_backup: bool, as_json: bool) -> None:
     """Build a new grid from a lost grid's chunks, when all heads and backups are lost.
 
     Chunks say which file they are of. The names are taken from the newest backup that the grid kept
@@ -55,12 +55,13 @@ def rebuild(home: Path, old: Path, without_backup: bool, as_json: bool) -> None:
             _rebuild(
                 previous_home,
                 corner,
+                head=head,
                 replication=int(replication),
                 with_backup=not without_backup,
             )
         ),
     )
-    _tell(home, made[0], as_json=as_json)
+    _tell(expanded(home).resolve(), head, made[0], as_json=as_json)
     tell_of_grants(previous_home)
 
 
@@ -73,7 +74,7 @@ class _Made:
     damaged: int
 
 
-def _tell(home: Path, made: _Made, *, as_json: bool) -> None:
+def _tell(home: Path, head: str, made: _Made, *, as_json: bool) -> None:
     header = made.backup
     if as_json:
         backup = header and {
@@ -102,11 +103,11 @@ def _tell(home: Path, made: _Made, *, as_json: bool) -> None:
         " Of links, empty files and later changes chunks know nothing."
     )
     click.echo(f"This is the best effort, in lineage {made.lineage}: look through it.")
-    click.echo(f"Start it with: filegrid up --home {quote(str(home))}")
+    click.echo(f"Start {start_advice(home, head)}")
 
 
 def _rebuild(
-    previous_home: PreviousHome, home: Path, *, replication: int, with_backup: bool
+    previous_home: PreviousHome, home: Path, *, head: str, replication: int, with_backup: bool
 ) -> _Made:
     """Scan what the new home has inherited, and make its first head's data of it."""
     from filegrid.disk import RealDisk
@@ -138,18 +139,18 @@ def _rebuild(
     )
     birth = Birth(
         grid_id=grid_id,
-        name=FIRST_HEAD,
+        name=head,
         lineage=highest + 1,
         rng=random.SystemRandom(),
         had_grants=previous_home.had_grants,
     )
     begin_lineage(
         disk,
-        str(home / "nodes" / FIRST_HEAD),
+        str(home / "nodes" / head),
         birth,
         fill,
         revoked(previous_home.chunk_folders(home)),
-        previous_home.shape.nodes(),
+        [*previous_home.nodes, head],
     )
     return _Made(
         rebuilt=rebuilt[0],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import re
 from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
@@ -41,11 +42,39 @@ FIRST_HEAD = "head-1"
 """Made of the backup; the other heads learn all from it."""
 
 
+def _head_name(ctx: click.Context, parameter: click.Parameter, name: str) -> str:
+    from filegrid.config import NAME_ALLOWED, NAME_PATTERN
+
+    if not re.fullmatch(NAME_PATTERN, name):
+        raise click.BadParameter(f"the name of a head has {NAME_ALLOWED}")
+    return name
+
+
+FirstHead = click.option(
+    "--head",
+    default=FIRST_HEAD,
+    callback=_head_name,
+    metavar="NAME",
+    help="The head whose data folder is created, for a grid on several machines."
+    f"  [default: {FIRST_HEAD}]",
+)
+
+
+def start_advice(home: Path, head: str) -> str:
+    """Return the next step after a restore or a rebuild, as the end of a sentence."""
+    from filegrid.cli.local_home import load_home
+
+    if head in load_home(home).ports:
+        return f"it with: filegrid up --home {quote(str(home))}"
+    return f"{head} with a copy of {quote(str(home / 'nodes' / head))} as its data folder"
+
+
 @click.command()
 @click.argument("file", required=False, type=click.Path(dir_okay=False, path_type=Path))
 @New
 @Old
-def restore(file: Path | None, home: Path, old: Path) -> None:
+@FirstHead
+def restore(file: Path | None, home: Path, old: Path, head: str) -> None:
     """Build a new grid from a backup in FILE and a lost grid's chunks.
 
     Without FILE the names are the newest that can be found: those of a head whose data is there, or
@@ -72,14 +101,14 @@ def restore(file: Path | None, home: Path, old: Path) -> None:
             nodes = corner / "nodes"
             with TemporaryDirectory(dir=corner) as scratch:
                 used = backup or _newest(previous_home, corner, Path(scratch))
-                made.append((used[0], _begin(nodes / FIRST_HEAD, used, previous_home, corner)))
+                made.append((used[0], _begin(nodes / head, used, previous_home, corner)))
 
         make_home(home, previous_home.shape, previous_home=previous_home, fill=fill)
     header, lineage = made[0]
     click.echo(
         f"{home}: {header.files} files as of log entry {header.index},"
         f" {local_time(header.made_ms / 1000)}, lineage {lineage};"
-        f" start it with: filegrid up --home {quote(str(home))}"
+        f" start {start_advice(home, head)}"
     )
     tell_of_grants(previous_home)
 
@@ -131,7 +160,7 @@ def _begin(folder: Path, backup: Found, previous_home: PreviousHome, home: Path)
     disk = RealDisk()
     birth = Birth(
         grid_id=header.grid_id,
-        name=FIRST_HEAD,
+        name=folder.name,
         lineage=max(header.lineage, previous_home.highest_lineage) + 1,
         rng=random.SystemRandom(),
         had_grants=previous_home.had_grants,
@@ -144,7 +173,7 @@ def _begin(folder: Path, backup: Found, previous_home: PreviousHome, home: Path)
             disk, path, lambda length, offset: read(length, HEADER_BYTES + offset)
         ),
         revoked(previous_home.chunk_folders(home)),
-        previous_home.shape.nodes(),
+        [*previous_home.nodes, folder.name],
     )
     return birth.lineage
 
