@@ -10,9 +10,9 @@ from pathlib import Path
 from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.cli.commands import cli
 from filegrid.cli.local_grid import LocalGrid, Shape
 from filegrid.cli.local_home import load_home
-from filegrid.cli.rebuild import rebuild
 from filegrid.client_config import load_client
 from filegrid.config import load
 from filegrid.datafolder import DataFolder
@@ -31,7 +31,7 @@ class RestoredHome(SynchronousTestCase):
 
     def rebuild(self, *flags, code=0):
         folders = "--home", str(self.new), "--chunk-data", str(self.old)
-        result = CliRunner().invoke(rebuild, [*folders, *flags], catch_exceptions=False)
+        result = CliRunner().invoke(cli, ["rebuild", *folders, *flags], catch_exceptions=False)
         self.assertEqual(result.exit_code, code, result.output)
 
     def test_gateways_keep_ports_and_settings(self):
