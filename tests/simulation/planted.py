@@ -276,8 +276,8 @@ def _open_files_change(patch: Patch) -> None:
 
     async def pread(content: Content, offset: int, length: int) -> bytes:
         request = OpenFile(path=content.stat.path, limit=OPEN_CHUNKS)
-        opened = await content._access.session.call(request, OpenedFile)
-        now = Content(content._access, Stat.from_wire(opened.node), opened.page)
+        opened = await content._context.session.call(request, OpenedFile)
+        now = Content(content._context, Stat.from_wire(opened.node), opened.page)
         return await real(now, offset, length)
 
     patch(Content, "pread", pread)
