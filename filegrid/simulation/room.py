@@ -34,6 +34,10 @@ def room() -> str:
     return str(folder)
 
 
+# A forked child that shared this folder would open the databases left by an earlier child.
+os.register_at_fork(after_in_child=room.cache_clear)
+
+
 def _where() -> str:
     with suppress(OSError):
         if os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= ENOUGH_BYTES:

@@ -14,6 +14,7 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.cli import simulate
 from filegrid.cli.commands import cli
 from filegrid.simulation import campaign, world
+from filegrid.simulation.scenario import Scenario
 
 
 class Simulate(SynchronousTestCase):
@@ -63,6 +64,16 @@ class Simulate(SynchronousTestCase):
         self.assertIn("trying 3 of 6", done.output)
         self.assertEqual(done.output.split()[-4:], ["--seed", "3", "--only", "4,5,6"])
         self.assertEqual(multiprocessing.active_children(), [])
+
+    def test_attempts_are_independent(self) -> None:
+        """An attempt does not see the simulated databases of the attempt before it."""
+        self.patch(Inventory, "add", lambda inventory, *chunks: None)
+        self.patch(world, "CALM_SECONDS", 10.0)
+        scenario = Scenario(seconds=1.0, faults=())
+        expected = simulate.run(scenario, 3).promise
+        self.assertTrue(expected)
+        for _ in range(2):
+            self.assertEqual(simulate.broken_promise(scenario, 3, 60), expected)
 
     def test_varied(self) -> None:
         """Each seed draws its own sizes, which are told, and repeated with --vary."""
