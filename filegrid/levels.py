@@ -49,6 +49,8 @@ class Level(IntEnum):
     and conditions."""
     INLINE = 6
     """Short contents that come with their names, and settle on chunk servers later."""
+    MULTIPART = 7
+    """Multipart uploads that belong to their initiator, and are completed in one step."""
 
 
 LATEST = max(Level)
@@ -61,6 +63,7 @@ RELEASES = {
     Level.ATTRIBUTES: "0.2.0",
     Level.RIGHTS: "0.2.0",
     Level.INLINE: "0.2.0",
+    Level.MULTIPART: "0.3.0",
 }
 """The first release that knows each."""
 
@@ -99,6 +102,8 @@ FIELDS = {
     "Publish.most_replicas": Level.INLINE,
     "Publish.data_digest": Level.INLINE,
     "Command.settle": Level.INLINE,
+    "Publish.completes": Level.MULTIPART,
+    "CopyFile.completes": Level.MULTIPART,
 }
 """The level of each field that commands of the log have got since the first release."""
 

@@ -175,6 +175,11 @@ def blocks_in(length: int) -> int:
     return -(-length // BLOCK_BYTES)
 
 
+UPLOADS = ".s3-uploads"
+"""The name of the folders that hold multipart uploads, each in a subfolder of its own."""
+INITIATOR = "s3:initiator"
+"""The metadata entry of such a subfolder in which the head records who created it."""
+
 MAX_METADATA_BYTES = 8 * 1024
 """Of names and values together: a listing has those of a thousand files."""
 

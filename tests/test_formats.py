@@ -28,9 +28,7 @@ class Registry(SynchronousTestCase):
             self.assertIn(f"| {one.what} | `{file}` | {versions} |", text)
 
     def test_levels(self) -> None:
-        """It has each level of the log with its state, release and commit."""
+        """It has each level of the log with its state and release."""
         for level, release in RELEASES.items():
             state = STATE_OF_FIRST_LEVEL + level - 1
-            self.assertRegex(
-                DOCS.read_text(), rf"\n\| {level:d} \| {state} \|.*\| {release}, `\w+`"
-            )
+            self.assertRegex(DOCS.read_text(), rf"\n\| {level:d} \| {state} \|.*\| {release}\b")

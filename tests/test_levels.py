@@ -32,8 +32,9 @@ class Fields(SynchronousTestCase):
     def test_each_has_a_level(self) -> None:
         """What the log has got since the last release says from which level on it may be there."""
         named = frozenset(FIELDS)
-        found = set(fields(journal.Entry.DESCRIPTOR, named))
-        self.assertEqual(found - named - {*RELEASED.read_text().split()}, set())
+        released = {*RELEASED.read_text().split()}
+        found = set(fields(journal.Entry.DESCRIPTOR, named - released))
+        self.assertEqual(found - named - released, set())
         self.assertEqual(named - found, set())
         self.assertEqual(set(RELEASES), set(Level))
 

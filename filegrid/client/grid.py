@@ -476,6 +476,7 @@ class GridClient(Names, Supervision):
         if_version: int | None = None,
         if_target_version: int | None = None,
         recursive: bool = False,
+        completes: str | None = None,
     ) -> Stat:
         """Make `target` a file of the same contents, in one step: they share their chunks.
 
@@ -487,7 +488,8 @@ class GridClient(Names, Supervision):
         :param if_target_version: replace `target`, but only this version of it.
         :param recursive: also copy a folder, file by file; the other options apply to every file.
             Files copied before an error stay.
-        :raises InvalidRequest: if a version is given for a folder.
+        :param completes: the folder of a multipart upload to remove in the same step.
+        :raises InvalidRequest: if a version or `completes` is given for a folder.
         :raises AlreadyExists: where `target` exists and `overwrite` is false.
         :raises VersionConflict: where one of them has another version by now.
         """
@@ -499,6 +501,8 @@ class GridClient(Names, Supervision):
                     normal(source),
                     advice="copy its files one by one",
                 )
+            if completes:
+                raise InvalidRequest("a folder copy cannot complete an upload", normal(source))
             await copy_folder(
                 self,
                 source,
@@ -515,6 +519,7 @@ class GridClient(Names, Supervision):
             replication=replication,
             if_version=if_target_version,
             attributes=attributes,
+            completes=completes or "",
         )
         return await joint.copy(normal(source), if_version)
 
@@ -528,6 +533,7 @@ class GridClient(Names, Supervision):
         content_type: str | None = None,
         metadata: Mapping[str, str] | None = None,
         if_target_version: int | None = None,
+        completes: str | None = None,
     ) -> Stat:
         """Make `target` a file of what all `sources` hold, one behind the other; they stay.
 
@@ -535,6 +541,8 @@ class GridClient(Names, Supervision):
         of one chunk. What is behind the first that is not is written anew.
 
         :param sources: their paths, or what is known of them already, as of a listing.
+        :param completes: the folder of a multipart upload to remove in the same step, so that its
+            parts and `target` never count against a quota together.
         :raises AlreadyExists, VersionConflict: as :meth:`copy`; also where a source is changed
             meanwhile.
         """
@@ -545,6 +553,7 @@ class GridClient(Names, Supervision):
             replication=replication,
             if_version=if_target_version,
             attributes=of_words(target, content_type, metadata),
+            completes=completes or "",
         )
         return await joint.join([one if isinstance(one, Stat) else normal(one) for one in sources])
 

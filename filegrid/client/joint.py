@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
-from filegrid.client.conditions import knows, version_wanted
+from filegrid.client.conditions import knows, need, version_wanted
 from filegrid.client.content import Content, look_up, open_content
 from filegrid.client.context import Context
 from filegrid.client.opened_session import OpenedSession
@@ -43,6 +43,8 @@ class Joint:
     :ivar replication: None for what its folder says, or else the grid's setting.
     :ivar if_version: the only version of it that may be replaced.
     :ivar attributes: type and metadata, instead of those of its only source.
+    :ivar completes: the folder of a multipart upload to remove in the same step, so that its
+        parts and the file never count against a quota together. Needs `Level.MULTIPART`.
     """
 
     context: Context
@@ -51,6 +53,7 @@ class Joint:
     replication: int | None = None
     if_version: int | None = None
     attributes: Attributes | None = None
+    completes: str = ""
 
     def __post_init__(self) -> None:
         if self.replication is not None and not 1 <= self.replication <= MAX_REPLICATION:
@@ -59,6 +62,7 @@ class Joint:
     async def copy(self, source: str, if_version: int | None = None) -> Stat:
         """:param if_version: that the source must have."""
         session = self.context.session
+        await self._need_level()
         wanted = await version_wanted(session, if_version, source)
         if await knows(session, Level.RIGHTS):
             return await self._share([CopyFile.Source(path=source, if_version=wanted)])
@@ -73,6 +77,7 @@ class Joint:
         """
         if not sources:
             raise InvalidRequest("nothing to be joined was named", self.path)
+        await self._need_level()
         stats: list[Stat] = []
         for start in range(0, len(sources), LOOKS_IN_FLIGHT):
             some = sources[start : start + LOOKS_IN_FLIGHT]
@@ -111,6 +116,10 @@ class Joint:
         opened.end_upload(upload.content_id)
         return stat
 
+    async def _need_level(self) -> None:
+        if self.completes:  # an older head would ignore it
+            await need(self.context.session, Level.MULTIPART)
+
     async def _known(self, source: str | Stat) -> Stat:
         if isinstance(source, Stat) and source.kind == "file":
             return source
@@ -136,6 +145,7 @@ class Joint:
         wanted = await version_wanted(self.context.session, self.if_version, self.path)
         request.target, request.replace = self.path, self.overwrite
         request.if_target_version = wanted
+        request.completes = self.completes
         request.replication = self.replication or 0
         if self.attributes is not None:
             request.attributes.CopyFrom(self.attributes)
@@ -155,7 +165,7 @@ class Joint:
         writer = await self._writer().open()
         try:
             await self._pour(stats, writer)
-            return await writer.publish()
+            return await writer.publish(completes=self.completes)
         except Exception:
             await writer.abort()
             raise

@@ -56,9 +56,14 @@ class Names:
         for entry in page:
             yield entry
 
-    async def list_page(self, path: AnyPath, after: str = "") -> tuple[list[Stat], str | None]:
-        """A page of :meth:`listdir`: names greater than `after`, and where the next page begins."""
-        request = head_pb2.List(path=findable(path), after=after, limit=LIST_PAGE)
+    async def list_page(
+        self, path: AnyPath, after: str = "", *, limit: int | None = None
+    ) -> tuple[list[Stat], str | None]:
+        """A page of :meth:`listdir`: names greater than `after`, and where the next page begins.
+
+        :param limit: the most entries to return; None for a full page.
+        """
+        request = head_pb2.List(path=findable(path), after=after, limit=limit or LIST_PAGE)
         listing = await self.context.session.call(request, head_pb2.Listing)
         page = [Stat.from_wire(node) for node in listing.nodes]
         return page, page[-1].name if listing.more and page else None

@@ -11,7 +11,7 @@ from twisted.internet.task import deferLater
 
 from filegrid.client.backup import BackedUp, back_up
 from filegrid.client.capacity import Capacity, capacity_of
-from filegrid.client.conditions import need
+from filegrid.client.conditions import knows, need
 from filegrid.client.context import Context
 from filegrid.client.forecast import forecast
 from filegrid.client.grants import Grant, list_grants, right_of, set_grant
@@ -130,6 +130,10 @@ class Supervision:
         """Return the grid-wide defaults. They come with the session, so this is usually free."""
         session = await self.context.session.opened()
         return GridSettings(session.chunk_bytes, session.replication, session.log_level)
+
+    async def supports_level(self, level: Level) -> bool:
+        """Return whether the heads have agreed that all of them support a feature level."""
+        return await knows(self.context.session, level)
 
     async def require_level(self, level: Level) -> None:
         """Wait until the heads have agreed that all of them support a feature level.

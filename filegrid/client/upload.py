@@ -199,6 +199,7 @@ class Upload:
         metadata: Mapping[str, str] | None = None,
         path: str | None = None,
         passing: bool = False,
+        completes: str = "",
     ) -> Stat:
         """Give the version its path, once all its chunks are durable.
 
@@ -210,6 +211,7 @@ class Upload:
         :param path: instead of the one that the upload was begun for.
         :param passing: whether the version before need not be kept in the trash, as its writer has
             only gone on.
+        :param completes: the folder of a multipart upload to remove in the same step.
         :raises AlreadyExists: where there is a file and `replace` is false.
         :raises VersionConflict: where the file has another version by now.
         :raises OutcomeUnknown: where no answer came.
@@ -225,6 +227,7 @@ class Upload:
             attributes=self._attributes,
             if_version=if_version,
             passing=passing,
+            completes=completes,
         )
         if md5:
             request.attributes.md5 = md5
@@ -382,6 +385,7 @@ class StreamUpload:
         md5: bytes = b"",
         metadata: Mapping[str, str] | None = None,
         path: str | None = None,
+        completes: str = "",
     ) -> Stat:
         """The end of the bytes: as :meth:`Upload.publish`, which may be tried again with another
         path where there is a file."""
@@ -395,6 +399,7 @@ class StreamUpload:
                 md5=md5,
                 metadata=metadata,
                 path=path,
+                completes=completes,
             )
         except AlreadyExists as error:
             if not self._appends:

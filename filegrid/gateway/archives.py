@@ -16,10 +16,10 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client import NANOSECONDS, Content, GridClient, Stat
 from filegrid.errors import NoSuchPath, NotAFolder
-from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.streams import WHOLE_BYTES, Stream
 from filegrid.gateway.zip_format import Entry, ZipStream
 from filegrid.http.messages import Pieces
+from filegrid.model import UPLOADS
 from filegrid.runtime import Bytes
 
 SMALL_AHEAD = 16

@@ -28,11 +28,10 @@ from filegrid.errors import (
 from filegrid.gateway import options
 from filegrid.gateway.files import is_folder_cached, path_of, send_archive, send_file
 from filegrid.gateway.page import shared
-from filegrid.gateway.s3.target import UPLOADS
 from filegrid.http.messages import Answer, HttpError, Request, from_header
 from filegrid.http.statuses import status_of
 from filegrid.keys import as_link
-from filegrid.model import join_path, split_path
+from filegrid.model import UPLOADS, join_path, split_path
 
 _STEM_BYTES = 230
 """Of a name to which a number comes, and a type of up to `_TYPE_BYTES`: names have 255 at most."""

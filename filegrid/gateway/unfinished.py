@@ -11,12 +11,17 @@ from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.s3.places import at_depth, depths
 from filegrid.gateway.s3.storing import parent_of, tidy
+from filegrid.levels import Level
 
 KEEP_SECONDS = 7 * 24 * 3600
 """An upload that is not complete by then is given back."""
 
 LOOK_SECONDS = 3600
 """Between two looks for them: each costs somebody a moment."""
+
+EXPIRED_PER_UPLOAD = 16
+"""How many of the oldest uploads are checked for expiry when a new one is created. Checking all
+would make each creation as slow as there are open uploads."""
 
 MAX_KNOWN = 10_000
 """Callers and folders at the top, of which it is known when somebody looked there."""
@@ -41,7 +46,7 @@ async def begin_upload(
         place = at_depth(path, depth)
         folder = f"{place}/{depth}-{int(now):08x}{tag}"
         try:
-            await give_back(client, place)
+            await give_back(client, place, EXPIRED_PER_UPLOAD)
             await make(folder)
             break
         except NotPermitted:
@@ -50,35 +55,62 @@ async def begin_upload(
     return folder
 
 
-async def give_back(client: GridClient, place: str) -> bool:
+async def finish_upload(
+    client: GridClient, folder: str, make: Callable[[str | None], Awaitable[Stat]]
+) -> Stat:
+    """Create the file of an upload, and remove the upload's folder.
+
+    Both happen in one step, so that the data counts against a quota only once. If some head does
+    not support that yet, or the caller may not remove the folder, only the file is guaranteed.
+
+    :param make: creates the file, passing its argument as `completes` of :meth:`GridClient.join`.
+    """
+    stat = None
+    if await client.supports_level(Level.MULTIPART):
+        with suppress(NotPermitted):
+            stat = await make(folder)
+    if stat is None:
+        stat = await make(None)
+        with suppress(GridError):  # the parts then stay until the upload expires
+            await client.remove(folder, recursive=True, now=True)
+    return stat
+
+
+async def give_back(client: GridClient, place: str, limit: int | None = None) -> bool:
     """Remove the uploads in `place` that began too long ago.
 
     Two clocks have to say so, as one alone may be wrong (R9), of when an upload began and of what
     time it is now: that of the head that leads, and that of the gateway, or of whoever runs the
     page on his own machine.
 
+    :param limit: how many of the oldest uploads to check; None for all.
     :returns: whether the client may see what is there.
     """
     latest = client.runtime.wall_seconds() - KEEP_SECONDS
     try:
-        there = [one async for one in client.listdir(place) if one.is_folder]
+        there = await _oldest(client, place, limit)
     except NoSuchPath:
         return True
     except NotPermitted:
         return False
-    old = [one for one in there if _began_at(one) < latest]
+    old = [one for one in there if one.is_folder and _began_at(one) < latest]
     if old:
         latest = min(latest, await client.head_time() - KEEP_SECONDS)
-    with suppress(NotPermitted):  # they are another's to remove
         for one in old:
             if _began_at(one) < latest:
-                with suppress(NoSuchPath):
+                with suppress(NoSuchPath, NotPermitted):  # it may be another user's
                     await client.remove(one.path, recursive=True, now=True)
-        if old:
-            with suppress(GridError):  # there are others
-                await client.remove(place, now=True)
-                await tidy(client, parent_of(place))
+        with suppress(GridError):  # there are others
+            await client.remove(place, now=True)
+            await tidy(client, parent_of(place))
     return True
+
+
+async def _oldest(client: GridClient, place: str, limit: int | None) -> list[Stat]:
+    """List uploads by name, which is the order of their creation."""
+    if limit is None:
+        return [one async for one in client.listdir(place)]
+    return (await client.list_page(place, limit=limit))[0]
 
 
 def _began_at(upload: Stat) -> float:

@@ -11,12 +11,11 @@ from filegrid.client.grid import GridClient
 from filegrid.client.upload import Upload
 from filegrid.client.watch import Change
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
-from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.shares import Shares
 from filegrid.head.service import Head
 from filegrid.http.messages import BytesBody, Headers, HttpError, Request
 from filegrid.http.statuses import answer_to
-from filegrid.model import Role
+from filegrid.model import UPLOADS, Role
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from filegrid.protocol.wire.values_pb2 import Attributes
 from filegrid.tickets import LIFE_PERIODS

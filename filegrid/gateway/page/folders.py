@@ -12,9 +12,9 @@ from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
 from filegrid.gateway.options import parameters
 from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
-from filegrid.gateway.s3.target import UPLOADS
 from filegrid.gateway.unfinished import Expiry
 from filegrid.http.messages import Answer, Handler, Request
+from filegrid.model import UPLOADS
 
 MAX_TRASH = 1000
 """Shown, the latest ones."""

@@ -14,12 +14,12 @@ from functools import partial
 from hashlib import sha256
 from typing import Any, NamedTuple
 
-from filegrid.client import GridClient
+from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.files import ClientFor, with_parents
 from filegrid.gateway.page.spoken import asked, flag_in, number_in, text_in, told
 from filegrid.gateway.s3.places import at_depth, depths
-from filegrid.gateway.unfinished import begin_upload
+from filegrid.gateway.unfinished import begin_upload, finish_upload
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 from filegrid.model import BLOCK_BYTES, join_path, split_path
 
@@ -66,16 +66,20 @@ class Pieces:
         pieces = [one async for one in client.listdir(folder)]
         if sum(one.size for one in pieces) != upload.size:
             raise HttpError(409, "some of its pieces are missing; send it again")
-        join = partial(
-            client.join,
-            pieces,
-            upload.path,
-            overwrite=flag_in(found, "replaces"),
-            content_type=text_in(found, "type"),
-        )
-        await with_parents(client, upload.path, join)
-        with suppress(GridError):  # who may only add leaves them to be given back
-            await client.remove(folder, recursive=True, now=True)
+
+        async def join(completes: str | None) -> Stat:
+            work = partial(
+                client.join,
+                pieces,
+                upload.path,
+                overwrite=flag_in(found, "replaces"),
+                content_type=text_in(found, "type"),
+                completes=completes,
+            )
+            return await with_parents(client, upload.path, work)
+
+        await finish_upload(client, folder, join)
+        with suppress(GridError):
             await client.remove(folder.rpartition("/")[0], now=True)  # others may be under way
         return Answer(status=204)
 

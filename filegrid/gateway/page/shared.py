@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from filegrid.client import GridClient, Stat
 from filegrid.gateway.page.parts import POLICY
-from filegrid.gateway.s3.target import UPLOADS
+from filegrid.model import UPLOADS
 
 HEADERS = [
     ("Content-Type", "text/html; charset=utf-8"),

@@ -7,13 +7,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from functools import partial
 from hashlib import md5
 from typing import NamedTuple
 from xml.etree.ElementTree import Element
 
 from filegrid.client import GridClient, Stat
-from filegrid.errors import AlreadyExists, GridError, NoSuchPath, NotAFolder, VersionConflict
+from filegrid.errors import AlreadyExists, NoSuchPath, NotAFolder, VersionConflict
 from filegrid.gateway.s3.borrowed import Borrowed, size_of, whole_source, with_bytes
 from filegrid.gateway.s3.call import Call
 from filegrid.gateway.s3.checksums import (
@@ -33,13 +33,15 @@ from filegrid.gateway.s3.parts import MAX_PARTS, even_chunk_bytes
 from filegrid.gateway.s3.places import ALGORITHM, KEY, TYPE, find_upload, no_upload
 from filegrid.gateway.s3.properties import Sums, etag_of
 from filegrid.gateway.s3.stored_checksums import checksum_of, known_checksum
-from filegrid.gateway.s3.storing import in_folder, parent_of, tidy
+from filegrid.gateway.s3.storing import in_folder, parent_of, tidy_if_allowed
+from filegrid.gateway.unfinished import finish_upload
 from filegrid.http.messages import Answer
+from filegrid.model import INITIATOR
 
 LEAST_PART_BYTES = 5 * 1024 * 1024
 """Of all but the last, as S3 has it; files of shorter chunks are slow to read."""
 
-_OF_UPLOAD = (KEY, ALGORITHM, TYPE)
+_OF_UPLOAD = (KEY, ALGORITHM, TYPE, INITIATOR)
 
 
 async def complete_upload(call: Call) -> Answer:
@@ -107,17 +109,20 @@ async def _complete(call: Call, wanted: Sequence[Wanted], checksums: Mapping[str
     _check_size(call, sums.size)
     metadata.update(sums.to_metadata())
     overwrite, if_version = await may_replace(call)
-    said = Said(overwrite, if_version, upload.content_type, metadata)
+
+    async def make(completes: str | None) -> Stat:
+        said = Said(overwrite, if_version, upload.content_type, metadata, completes)
+        return await _make(client, parts, call.path, said)
+
     try:
-        stat = await _make(client, parts, call.path, said)
+        stat = await finish_upload(client, upload.path, make)
     except (AlreadyExists, NoSuchPath, VersionConflict):
         done = await _done_before(call, upload_id)
         if done is None:
+            await find_upload(call)  # it may have been aborted meanwhile
             raise
         stat = done
-    with suppress(GridError):  # who may only add leaves them to be given back
-        await client.remove(upload.path, recursive=True, now=True)
-        await tidy(client, parent_of(upload.path))
+    await tidy_if_allowed(client, parent_of(upload.path))
     return _result(call, stat)
 
 
@@ -128,18 +133,18 @@ class Said(NamedTuple):
     if_target_version: int | None
     content_type: str
     metadata: Mapping[str, str]
+    completes: str | None
 
 
 async def _make(client: GridClient, parts: Sequence[Stat], path: str, said: Said) -> Stat:
     """The object of these parts, by moving as little as there has to be."""
     source = whole_source(parts)
     if source is not None and (await client.stat(source)).size == sum(map(size_of, parts)):
-        copied = source
-        return await in_folder(client, path, lambda: client.copy(copied, path, **said._asdict()))
+        return await in_folder(client, path, partial(client.copy, source, path, **said._asdict()))
     chunk_bytes = even_chunk_bytes(size_of(parts[0]))
     # Known already: thousands of parts are not looked up one by one again.
     files = [await with_bytes(client, part, chunk_bytes) for part in parts]
-    return await in_folder(client, path, lambda: client.join(files, path, **said._asdict()))
+    return await in_folder(client, path, partial(client.join, files, path, **said._asdict()))
 
 
 async def _done_before(call: Call, upload_id: str) -> Stat | None:

@@ -18,7 +18,7 @@ from filegrid.gateway.s3.buckets import need_bucket
 from filegrid.gateway.s3.call import Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import OURS
-from filegrid.gateway.s3.target import UPLOADS
+from filegrid.model import UPLOADS
 
 KEY = f"{OURS}key"
 ALGORITHM = f"{OURS}checksum-algorithm"

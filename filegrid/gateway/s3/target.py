@@ -13,13 +13,10 @@ from urllib.parse import quote, unquote_to_bytes
 
 from filegrid.errors import InvalidPath
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.model import MAX_NAME_BYTES, join_path, split_path
+from filegrid.model import MAX_NAME_BYTES, UPLOADS, join_path, split_path
 
 MAX_KEY_BYTES = 1024
 """As S3 has it."""
-
-UPLOADS = ".s3-uploads"
-"""The name of folders that S3 does not show: see :mod:`filegrid.gateway.s3.places`."""
 
 UNRESERVED = "-_.~"
 """With letters and digits all that is not percent-encoded where requests are signed."""

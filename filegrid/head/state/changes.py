@@ -79,11 +79,12 @@ class Changes:
         self._policies = Policies(database, self._tree, self._contents)
         self._rights = Rights(database, self._tree)
         self._trash = Trash(database, registers, self._tree, self._contents, self._rights)
-        self._demands = Demands(database, self._tree, self._rights, self._trash)
+        self._demands = Demands(database, registers, self._tree, self._rights, self._trash)
         self._history = History(database, registers)
         shares = Shares(database, registers, self._tree)
         files = Files(
             database,
+            registers,
             self._tree,
             self._contents,
             self._policies,

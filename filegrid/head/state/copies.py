@@ -82,7 +82,7 @@ class Copies:
         attributes = _attributes(change, sources, path)
         size = sum(one.size or 0 for one in sources) + sum(one.length for one in chunks)
         gain = Gain(parent, 0 if old else 1, size - (old.size or 0 if old else 0))
-        self._policies.check_room([gain])
+        self._policies.check_room([gain, *self._files.freed_by(change.completes, names)])
 
         shared = self._share(change.content_id, sources)
         content = Publish(
@@ -114,6 +114,7 @@ class Copies:
             chunks=chunks,
         )
         self._history.touched(entry, REPLACED if old else MADE, path, node)
+        self._files.end_upload(change.completes, entry)
         wants_more = any(replication > (one.replication or 0) for one in sources)
         resized = [change.content_id] if wants_more else []
         return node.outcome(path, published=new, resized=resized)

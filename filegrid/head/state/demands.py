@@ -15,11 +15,13 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from filegrid.errors import NotPermitted
-from filegrid.head.state import links, shares
+from filegrid.head.state import links, multipart, shares
 from filegrid.head.state.nodes import Stored
 from filegrid.head.state.rights import Rights, refusal, right_at
+from filegrid.head.state.schema import RegisterFile
 from filegrid.head.state.trash import Trash, no_such_trash, thrown_from
 from filegrid.head.state.tree import Tree
+from filegrid.levels import Level
 from filegrid.model import Right, join_path, split_path
 from filegrid.protocol.wire import access_pb2 as access
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -34,9 +36,15 @@ class Demands:
     """Looks at commands before they are applied."""
 
     def __init__(
-        self, database: sqlite3.Connection, tree: Tree, rights: Rights, trash: Trash
+        self,
+        database: sqlite3.Connection,
+        registers: RegisterFile,
+        tree: Tree,
+        rights: Rights,
+        trash: Trash,
     ) -> None:
         self._database = database
+        self._registers = registers
         self._tree = tree
         self._rights = rights
         self._trash = trash
@@ -85,7 +93,7 @@ class Demands:
         way = self._tree.upwards(self._tree.nearest_folder(names[:-1]))
         replaces = publish.replace or publish.base_version or publish.if_version
         may_add = share.right is Right.ADD and share.ends_ms > command.log_time_ms
-        if not (names and may_add and share.folder in way) or replaces:
+        if not (names and may_add and share.folder in way) or replaces or publish.completes:
             raise NotPermitted("this link does not allow it", join_path(names))
         if not self._rights.is_open:
             self._publish(publish, share.maker)
@@ -108,12 +116,22 @@ class Demands:
     def _publish(self, change: wire.Publish, asker: journal.Asker) -> None:
         replaces = change.replace or change.base_version or change.if_version
         self._put(change.path, asker, replaces=bool(replaces))
+        if change.completes:
+            self._discard(change.completes, asker)
 
     def _put(self, path: str, asker: journal.Asker, *, replaces: bool) -> None:
         """:param replaces: whether what is there may give way."""
         names = split_path(path)
         self._need(asker, Right.ADD, names[:-1], join_path(names))
         if replaces and self._tree.has(names):
+            self._discard(path, asker)
+
+    def _discard(self, path: str, asker: journal.Asker) -> None:
+        """Check the permission to remove or replace a path."""
+        names = split_path(path)
+        may_add = self._rights.at(asker, self._tree.nearest_folder(names[:-1])) >= Right.ADD
+        has_initiators = self._registers.now.level >= Level.MULTIPART
+        if not (may_add and has_initiators and multipart.is_own(self._tree, names, asker)):
             self._need(asker, Right.CHANGE, names[:-1], join_path(names))
 
     def _copy_file(self, change: wire.CopyFile, asker: journal.Asker) -> None:
@@ -121,6 +139,8 @@ class Demands:
             self._read(source.path, asker)
         replaces = change.replace or change.if_target_version
         self._put(change.target, asker, replaces=bool(replaces))
+        if change.completes:
+            self._discard(change.completes, asker)
 
     def _read(self, path: str, asker: journal.Asker) -> None:
         """Where links on the way to a file lead, one has to have the right too."""
@@ -141,8 +161,7 @@ class Demands:
             self._need(asker, Right.CHANGE, names[:-1], join_path(names))
 
     def _remove(self, change: wire.Remove, asker: journal.Asker) -> None:
-        names = split_path(change.path)
-        self._need(asker, Right.CHANGE, names[:-1], join_path(names))
+        self._discard(change.path, asker)
 
     def _restore_trash(self, change: wire.RestoreTrash, asker: journal.Asker) -> None:
         """As a move from where it was. It is found by a number, which anybody may guess."""

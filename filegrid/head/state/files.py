@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
+from collections.abc import Sequence
 
 from filegrid.errors import (
     TO_REPLACE,
@@ -12,7 +13,7 @@ from filegrid.errors import (
     IsAFolder,
     NotAFolder,
 )
-from filegrid.head.state import events
+from filegrid.head.state import events, multipart
 from filegrid.head.state.attributes import changed, checked, of_version
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.history import (
@@ -29,10 +30,11 @@ from filegrid.head.state.nodes import Stored, check_free, check_version
 from filegrid.head.state.parts import first_new
 from filegrid.head.state.policies import POLICY_NAMES, Gain, Policies
 from filegrid.head.state.rights import Rights
-from filegrid.head.state.schema import MAX_INTEGER, ROOT
+from filegrid.head.state.schema import MAX_INTEGER, ROOT, RegisterFile
 from filegrid.head.state.shares import Shares
 from filegrid.head.state.trash import Trash
 from filegrid.head.state.tree import Tree
+from filegrid.levels import Level
 from filegrid.model import MAX_REPLICATION, Chunk, SessionId, join_path, split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
@@ -52,6 +54,7 @@ class Files:
     def __init__(
         self,
         database: sqlite3.Connection,
+        registers: RegisterFile,
         tree: Tree,
         contents: Contents,
         policies: Policies,
@@ -61,6 +64,7 @@ class Files:
         shares: Shares,
     ) -> None:
         self._database = database
+        self._registers = registers
         self._tree = tree
         self._contents = contents
         self._policies = policies
@@ -91,7 +95,10 @@ class Files:
             return existing.outcome(join_path(names))
         if not change.parents:
             self._tree.find_folder(names[:-1])
-        own = checked(change.attributes, join_path(names)) or None
+        attributes = change.attributes
+        if self._registers.now.level >= Level.MULTIPART and multipart.is_upload(names):
+            attributes = multipart.with_initiator(attributes, entry.command.asked_by)
+        own = checked(attributes, join_path(names)) or None
         wall_ms, version = entry.command.wall_ms, entry.index
         for name in names[depth:-1]:
             at = self._tree.add_folder(at, name.encode(), mtime_ms=wall_ms, version=version)
@@ -116,7 +123,7 @@ class Files:
         count = self._contents.check_whole(change, replication, base, chunks)
         attributes = of_version(change, old)
         gain = Gain(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
-        self._policies.check_room([gain])
+        self._policies.check_room([gain, *self.freed_by(change.completes, names)])
 
         if old is not None:
             self.throw_away(old, path, entry, now=change.continues or change.passing)
@@ -139,12 +146,34 @@ class Files:
             changed=changed,
         )
         self._history.touched(entry, _kind_of(change, old), path, node)
+        self.end_upload(change.completes, entry)
         outcome = node.outcome(path)
         if new:
             outcome.published.extend(new)
         if base and old is not None and replication > (old.replication or 0):
             outcome.wants_more = True
         return outcome
+
+    def freed_by(self, upload: str, target: Sequence[str]) -> list[Gain]:
+        """Return the quota that completing a multipart upload releases.
+
+        :param upload: the upload's folder; empty if the change completes none.
+        :param target: the file that the upload becomes.
+        :raises InvalidRequest: if `upload` is not an upload's folder, or contains the target.
+        """
+        if not upload:
+            return []
+        names = split_path(upload)
+        folder = self._tree.need(names)
+        if not folder.is_folder or not multipart.is_upload(names) or target[: len(names)] == names:
+            raise InvalidRequest("this is not a multipart upload of the target", upload)
+        files, size = self._tree.weight(folder)
+        return [Gain(folder.parent, -files, -size)]
+
+    def end_upload(self, upload: str, entry: journal.Entry) -> None:
+        """Remove a folder that :meth:`freed_by` has accepted, bypassing the trash."""
+        if upload:
+            self.remove(wire.Remove(path=upload, recursive=True, now=True), entry)
 
     def _new_chunks(
         self, change: wire.Publish, session: SessionId

@@ -612,6 +612,7 @@ class Publish(_message.Message):
     DATA_DIGEST_FIELD_NUMBER: _builtins.int
     CHANGED_FIELD_NUMBER: _builtins.int
     PASSING_FIELD_NUMBER: _builtins.int
+    COMPLETES_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     content_id: _builtins.bytes
     first_index: _builtins.int
@@ -645,6 +646,8 @@ class Publish(_message.Message):
     """likewise; of the chunk that they are"""
     passing: _builtins.bool
     """the version before was its writer's as well, and need not be kept"""
+    completes: _builtins.str
+    """as in CopyFile"""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChunkRef]: ...
     @_builtins.property
@@ -682,10 +685,11 @@ class Publish(_message.Message):
         data_digest: _builtins.bytes = ...,
         changed: _abc.Iterable[Global___ChangedChunk] | None = ...,
         passing: _builtins.bool = ...,
+        completes: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "attributes", b"attributes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "attributes", b"attributes", "base_version", b"base_version", "changed", b"changed", "chunk_bytes", b"chunk_bytes", "chunks", b"chunks", "content_id", b"content_id", "continues", b"continues", "data", b"data", "data_digest", b"data_digest", "digest", b"digest", "first_index", b"first_index", "if_version", b"if_version", "inherited_chunks", b"inherited_chunks", "kept_bytes", b"kept_bytes", "most_replicas", b"most_replicas", "passing", b"passing", "path", b"path", "replace", b"replace", "replication", b"replication", "size", b"size", "whole_digest", b"whole_digest"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["added", b"added", "attributes", b"attributes", "base_version", b"base_version", "changed", b"changed", "chunk_bytes", b"chunk_bytes", "chunks", b"chunks", "completes", b"completes", "content_id", b"content_id", "continues", b"continues", "data", b"data", "data_digest", b"data_digest", "digest", b"digest", "first_index", b"first_index", "if_version", b"if_version", "inherited_chunks", b"inherited_chunks", "kept_bytes", b"kept_bytes", "most_replicas", b"most_replicas", "passing", b"passing", "path", b"path", "replace", b"replace", "replication", b"replication", "size", b"size", "whole_digest", b"whole_digest"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
@@ -823,6 +827,7 @@ class CopyFile(_message.Message):
     REPLICATION_FIELD_NUMBER: _builtins.int
     ATTRIBUTES_FIELD_NUMBER: _builtins.int
     CHUNKS_FIELD_NUMBER: _builtins.int
+    COMPLETES_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     content_id: _builtins.bytes
     """of the new file"""
@@ -831,6 +836,10 @@ class CopyFile(_message.Message):
     """not 0: replace the target only if it has this version"""
     replication: _builtins.int
     """0: as the target's folder says, or else the grid's setting"""
+    completes: _builtins.str
+    """The folder of a multipart upload, which is removed in the same step; see
+    filegrid/head/state/multipart.py.
+    """
     @_builtins.property
     def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___CopyFile.Source]: ...
     @_builtins.property
@@ -852,10 +861,11 @@ class CopyFile(_message.Message):
         replication: _builtins.int = ...,
         attributes: Global___Attributes | None = ...,
         chunks: _abc.Iterable[Global___ChunkRef] | None = ...,
+        completes: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "chunks", b"chunks", "content_id", b"content_id", "if_target_version", b"if_target_version", "replace", b"replace", "replication", b"replication", "sources", b"sources", "target", b"target"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["attributes", b"attributes", "chunks", b"chunks", "completes", b"completes", "content_id", b"content_id", "if_target_version", b"if_target_version", "replace", b"replace", "replication", b"replication", "sources", b"sources", "target", b"target"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

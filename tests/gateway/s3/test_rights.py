@@ -5,7 +5,7 @@ from __future__ import annotations
 from filegrid.errors import NoSuchPath
 from filegrid.gateway import unfinished
 from filegrid.gateway.s3 import completing
-from filegrid.gateway.s3.target import UPLOADS
+from filegrid.model import UPLOADS
 from tests.gateway.s3.case import S3Case
 
 
@@ -54,11 +54,25 @@ class Rights(S3Case):
         self.grant("add", "/photos")
         self.store("new")
         self.assertEqual(self.upload("big"), 200)
+        self.assertEqual(self.run_(self.operator.list_page(f"/photos/{UPLOADS}"))[0], [])
         self.assertEqual(self.ask("PUT", "/photos/old", (), {}, b"x").code, "AccessDenied")
         self.assertEqual(self.ask("DELETE", "/photos/old").code, "AccessDenied")
         self.assertEqual(self.upload("old"), 0)
         self.assertEqual(self.ask("GET", "/photos").texts("Contents/Key"), ["big", "new", "old"])
         self.assertEqual(self.ask("GET", "/photos/old").body, b"data")
+
+    def test_add_only_owns_its_uploads(self) -> None:
+        """With `add`, a key can resend a part and abort an upload, but only its own."""
+        other = self.run_(self.operator.accounts.add_key("other"))
+        as_other = {"access_key": other.access_key, "secret_key": other.secret_key}
+        self.run_(self.operator.grant("*", "add", "/photos"))
+        upload = ("uploadId", self.ask("POST", "/photos/k", [("uploads", "")]).text("UploadId"))
+        part = [("partNumber", "1"), upload]
+        for _ in range(2):
+            self.assertEqual(self.ask("PUT", "/photos/k", part, {}, b"x").status, 200)
+        self.assertEqual(self.ask("PUT", "/photos/k", part, {}, b"y", **as_other).status, 403)
+        self.assertEqual(self.ask("DELETE", "/photos/k", [upload], **as_other).status, 403)
+        self.assertEqual(self.ask("DELETE", "/photos/k", [upload]).status, 204)
 
     def test_bucket_with_uploads(self) -> None:
         """Who may remove a bucket gives up all uploads to it, wherever they lie; who may not gives

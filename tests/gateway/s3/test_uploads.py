@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from hashlib import md5
 
+from filegrid.client import GridClient
 from filegrid.client.joint import Joint
 from filegrid.gateway import unfinished
 from filegrid.gateway.s3 import completing, lasting
 from filegrid.gateway.s3.parts import even_chunk_bytes
-from filegrid.gateway.s3.target import UPLOADS
-from filegrid.model import DEFAULT_CHUNK_BYTES
+from filegrid.model import DEFAULT_CHUNK_BYTES, UPLOADS
 from tests.gateway.s3.case import Got, S3Case
 from tests.grid.case import content
 
@@ -87,6 +87,49 @@ class Uploads(S3Case):
         etags = [(at, self.send_part("odd", upload, at, one)) for at, one in enumerate(data, 1)]
         self.assertEqual(self.complete("odd", upload, etags).status, 200)
         self.assertEqual(self.ask("GET", "/photos/odd").body, b"".join(data))
+
+    def test_quota(self) -> None:
+        """An upload counts against a quota once, whether its chunks are shared or rewritten."""
+        for first in (PART, PART + 5):
+            self.run_(self.operator.set_policy("/photos", quota_bytes=first + 7))
+            upload = self.begin_upload("k")
+            data = [content(first), b"the end"]
+            etags = [(at, self.send_part("k", upload, at, one)) for at, one in enumerate(data, 1)]
+            query = [("partNumber", "3"), ("uploadId", upload)]
+            got = self.ask("PUT", "/photos/k", query, {}, b"x")
+            self.assertEqual(got.code, "InsufficientStorage")
+            self.assertEqual(self.complete("k", upload, etags).status, 200)
+            self.grid.advance(30)  # the parts are purged
+            self.assertEqual(self.ask("GET", "/photos/k").body, b"".join(data))
+            self.assertEqual(self.ask("PUT", "/photos/l", (), {}, b"x").code, "InsufficientStorage")
+            self.assertEqual(self.ask("DELETE", "/photos/k").status, 204)
+
+    def test_older_heads(self) -> None:
+        """An upload is completed in two steps while some head cannot do it in one."""
+
+        async def supports_level(client, level):
+            return False
+
+        self.patch(GridClient, "supports_level", supports_level)
+        upload = self.begin_upload("k")
+        etag = self.send_part("k", upload, 1, b"data")
+        self.assertEqual(self.complete("k", upload, [(1, etag)]).status, 200)
+        self.assertEqual(
+            [one.name for one in self.run_(self.client.list_page("/photos"))[0]], ["k"]
+        )
+
+    def test_creation_is_bounded(self) -> None:
+        """Creating an upload looks only at the oldest of the open ones."""
+        self.patch(unfinished, "EXPIRED_PER_UPLOAD", 2)
+        self.patch(unfinished, "KEEP_SECONDS", 30.0)
+        old = []
+        for _ in range(4):
+            old.append(self.begin_upload("old"))
+            self.grid.advance(1)
+        self.grid.advance(31)
+        new = self.begin_upload("new")
+        found, _ = self.run_(self.client.list_page(f"/photos/{UPLOADS}"))
+        self.assertEqual([one.name for one in found], [*old[2:], new])
 
     def test_slow(self) -> None:
         """What takes long is answered all the same, with blanks at first."""
