@@ -20,6 +20,7 @@ _MODULE_OF = {
     "Change": "filegrid.client.watch",
     "Content": "filegrid.client.content",
     "FILES_IN_FLIGHT": "filegrid.client.walking",
+    "FileClient": "filegrid.client.file_client",
     "FileEditor": "filegrid.client.editor",
     "FileWriter": "filegrid.client.writer",
     "FolderPolicy": "filegrid.client.stat",
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
     from filegrid.client.content import Content
     from filegrid.client.editor import FileEditor
     from filegrid.client.file import GridEditor, GridReader, GridWriter
+    from filegrid.client.file_client import FileClient
     from filegrid.client.grants import Grant
     from filegrid.client.grid import GridClient
     from filegrid.client.joining import invite, revoke
@@ -107,6 +109,7 @@ __all__ = [
     "Capacity",
     "Change",
     "Content",
+    "FileClient",
     "FileEditor",
     "FileWriter",
     "FolderPolicy",

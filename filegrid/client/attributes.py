@@ -17,6 +17,8 @@ PERMISSION_BITS = 0o777
 MAX_NS = 2**63
 """The wire ends here, in the year 2262; file systems go on."""
 
+NOT_KEPT = "permissions and times are not kept before all heads run a release that knows them"
+
 
 def of_local(info: os.stat_result, link: bytes = b"") -> Attributes:
     """:param link: where it leads, if it is one: those have no permissions of their own."""

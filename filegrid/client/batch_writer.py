@@ -2,28 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeAlias, TypeVar
+from typing import NamedTuple, TypeAlias
 
 from twisted.internet.defer import DeferredSemaphore
 
-from filegrid.client.attributes import merged_with_local
+from filegrid.client.attributes import NOT_KEPT, merged_with_local
 from filegrid.client.inline import publish_inline_batch, split_into_batches
-from filegrid.client.local_source import read_small
+from filegrid.client.local_source import read_groups, read_small
 from filegrid.client.naming import Names
 from filegrid.client.resumable import upload_resumably
 from filegrid.client.stat import Stat
 from filegrid.client.walking import FILES_IN_FLIGHT
 from filegrid.client.window import Window
 from filegrid.client.write_policy import (
-    MAX_READ_GROUP_BYTES,
-    MAX_READ_GROUP_FILES,
     MAX_SMALL_FILE_BYTES,
     is_inline,
 )
-from filegrid.client.writer import NOT_KEPT, FileWriter, check_replication
+from filegrid.client.writer import FileWriter, check_replication
 from filegrid.errors import GridError, InvalidRequest, SourceChanged, Unavailable
 from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import Attributes, Publish
@@ -47,7 +45,6 @@ class NewFile(NamedTuple):
 
 
 _Done: TypeAlias = Callable[[NewFile, Stat | GridError], None]
-T = TypeVar("T")
 
 
 class BatchWriter:
@@ -222,23 +219,6 @@ class BatchWriter:
     def _note(self, text: str) -> None:
         if text != NOT_KEPT:  # true of every file alike, so the caller reports it once
             self._noted(text)
-
-
-def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Split files into groups that one call to a worker thread reads."""
-    group: list[T] = []
-    group_bytes = 0
-    for file in files:
-        size = size_of(file)
-        if group and (
-            len(group) == MAX_READ_GROUP_FILES or group_bytes + size > MAX_READ_GROUP_BYTES
-        ):
-            yield group
-            group, group_bytes = [], 0
-        group.append(file)
-        group_bytes += size
-    if group:
-        yield group
 
 
 def _with_sizes(files: Sequence[tuple[Path | bytes, str]]) -> list[NewFile]:

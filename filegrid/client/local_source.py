@@ -6,13 +6,17 @@ import os
 import stat
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple, TypeVar
 
 from filegrid.client.local import STREAM_BYTES, local_errors
 from filegrid.client.stat import NANOSECONDS
-from filegrid.client.write_policy import MAX_SMALL_FILE_BYTES
+from filegrid.client.write_policy import (
+    MAX_READ_GROUP_BYTES,
+    MAX_READ_GROUP_FILES,
+    MAX_SMALL_FILE_BYTES,
+)
 from filegrid.errors import GridError, IsAFolder, SourceChanged
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Digest
@@ -22,6 +26,8 @@ TICK_NS = 10_000_000
 second at least."""
 
 WITH_R = "upload it with -r"
+
+T = TypeVar("T")
 
 
 class Whole(NamedTuple):
@@ -67,6 +73,23 @@ def open_source(path: Path, *, is_file: bool = False) -> Whole | LocalSource | B
         return Whole(data, source.info)
     finally:
         source.close()
+
+
+def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
+    """Split files into groups that one call to a worker thread reads."""
+    group: list[T] = []
+    group_bytes = 0
+    for file in files:
+        size = size_of(file)
+        if group and (
+            len(group) == MAX_READ_GROUP_FILES or group_bytes + size > MAX_READ_GROUP_BYTES
+        ):
+            yield group
+            group, group_bytes = [], 0
+        group.append(file)
+        group_bytes += size
+    if group:
+        yield group
 
 
 def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:

@@ -1,7 +1,7 @@
 """Whole folders, up, down and within the grid: many files in flight, since most files are small."""
 
 from filegrid.client.copying import copy_folder
-from filegrid.client.sync.receiving import download_folder, download_into
+from filegrid.client.sync.downloads import download_folder, download_into
 from filegrid.client.sync.uploads import upload_folder, upload_into
 from filegrid.client.walking import Report, Usage, usage
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from filegrid.client.appending import look_at_base
-from filegrid.client.attributes import merged_with_local
+from filegrid.client.attributes import NOT_KEPT, merged_with_local
 from filegrid.client.comparing import local_digests
 from filegrid.client.conditions import gone_on, version_wanted
 from filegrid.client.content import look_up, open_content
@@ -44,8 +44,6 @@ from filegrid.model import (
 from filegrid.net.tasks import claimed
 from filegrid.protocol.wire.values_pb2 import Attributes, Publish
 from filegrid.runtime import Bytes
-
-NOT_KEPT = "permissions and times are not kept before all heads run a release that knows them"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

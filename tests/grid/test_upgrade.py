@@ -8,9 +8,9 @@ from typing import Any
 
 from filegrid import __version__, levels
 from filegrid.cli.heads import has_vote
+from filegrid.client.attributes import NOT_KEPT
 from filegrid.client.status import status_document
 from filegrid.client.tree import Report, upload_folder
-from filegrid.client.writer import NOT_KEPT
 from filegrid.errors import UnsupportedVersion
 from filegrid.head import service
 from filegrid.head.log.upgrade import Upgrade

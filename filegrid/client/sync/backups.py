@@ -9,74 +9,65 @@ from __future__ import annotations
 import os
 import posixpath
 import shutil
-from abc import ABC, abstractmethod
 from pathlib import Path, PurePath, PurePosixPath
 
+from filegrid.client import FileClient, normal
 from filegrid.client.attributes import PERMISSION_BITS
-from filegrid.client.copying import copy_entry
 from filegrid.client.download import new_token
-from filegrid.client.grid import GridClient
-from filegrid.client.joint import Joint
 from filegrid.client.local import local_errors
 from filegrid.client.partial import partial_name
-from filegrid.client.paths import normal
-from filegrid.client.sync.local_folder import make_folder, make_twin
+from filegrid.client.sync.grid_entry import GridEntry
+from filegrid.client.sync.local_folder import LocalEntry, make_folder, make_twin
 from filegrid.client.sync.names import grid_name
-from filegrid.client.sync.pairing import Pair
 from filegrid.disk import sync_folder
 from filegrid.errors import InvalidRequest
+from filegrid.runtime import Runtime
 
 
-class Backups(ABC):
-    """A backup folder on the same side as the target.
+def _inner(folder: PurePath, target: PurePath) -> str:
+    """Return the path of the backup folder below the target, or "" if it is outside.
 
-    :ivar inner: its path relative to the target, or "" if it is outside the target.
     :raises InvalidRequest: if the folder is the target or contains it.
     """
-
-    def __init__(self, folder: PurePath, target: PurePath) -> None:
-        if target.is_relative_to(folder):
-            raise InvalidRequest(
-                "the backup folder must not be the target or contain it", str(folder)
-            )
-        self.inner = str(folder.relative_to(target)) if folder.is_relative_to(target) else ""
-
-    @abstractmethod
-    async def save(self, pair: Pair) -> None:
-        """Copy the target's file or link to the backup folder, replacing an earlier backup."""
+    if target.is_relative_to(folder):
+        raise InvalidRequest("the backup folder must not be the target or contain it", str(folder))
+    return str(folder.relative_to(target)) if folder.is_relative_to(target) else ""
 
 
-class GridBackups(Backups):
+class GridBackups:
     """A backup folder in the grid. A relative `folder` starts at `target`."""
 
-    def __init__(self, client: GridClient, folder: str, target: str) -> None:
+    def __init__(self, client: FileClient, folder: str, target: str) -> None:
         self._client = client
         self._folder = normal(posixpath.normpath(posixpath.join(normal(target), folder)))
         self._made: set[str] = set()
-        super().__init__(PurePosixPath(self._folder), PurePosixPath(normal(target)))
+        self.inner = _inner(PurePosixPath(self._folder), PurePosixPath(normal(target)))
 
-    async def save(self, pair: Pair) -> None:
-        assert pair.stat is not None
-        path = f"{self._folder}/{pair.inner}"
+    async def save(self, entry: GridEntry, inner: str) -> None:
+        client, path = self._client, f"{self._folder}/{inner}"
         parent = posixpath.dirname(path)
         if parent not in self._made:
-            await self._client.mkdir(parent, parents=True)
+            await client.mkdir(parent, parents=True)
             self._made.add(parent)
-        await copy_entry(pair.stat, Joint(context=self._client.context, path=path, overwrite=True))
+        if entry.stat.kind == "link":  # a copy would follow it
+            writer = client.file_writer(path, overwrite=True, attributes=entry.stat.attributes())
+            await writer.from_bytes(b"")
+        else:
+            await client.copy(entry.stat.path, path, overwrite=True)
 
 
-class LocalBackups(Backups):
+class LocalBackups:
     """A local backup folder. A relative `folder` starts at `target`. The constructor blocks."""
 
-    def __init__(self, client: GridClient, folder: str, target: Path) -> None:
-        self._runtime = client.context.runtime
+    def __init__(self, runtime: Runtime, folder: str, target: Path) -> None:
+        self._runtime = runtime
         self._target = target
         self._folder = Path(os.path.realpath(target / folder))
-        super().__init__(self._folder, Path(os.path.realpath(target)))
-        self.inner = "/".join(map(grid_name, self.inner.split("/")))
+        inner = _inner(self._folder, Path(os.path.realpath(target)))
+        self.inner = "/".join(map(grid_name, inner.split("/")))
 
-    async def save(self, pair: Pair) -> None:
-        await self._runtime.threads.run(self._save, pair.local, new_token(self._runtime))
+    async def save(self, entry: LocalEntry, inner: str) -> None:
+        await self._runtime.threads.run(self._save, entry.path, new_token(self._runtime))
 
     def _save(self, path: Path, token: str) -> None:
         backup = self._make_parents(path.parent) / path.name

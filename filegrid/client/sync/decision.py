@@ -4,12 +4,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from filegrid.client.sync.exclude import NOTHING, Excludes
-
-if TYPE_CHECKING:
-    from filegrid.client.sync.backups import Backups
 
 
 class Looks(NamedTuple):
@@ -39,7 +36,6 @@ class Rules:
     :ivar follow: whether the files to which links lead are taken, instead of the links.
     :ivar update: whether files that are newer in the target are skipped.
     :ivar max_delete: how many files, links and folders may be deleted; None for any number.
-    :ivar backups: keeps the files that are replaced or deleted.
     """
 
     overwrite: bool
@@ -53,7 +49,6 @@ class Rules:
     excludes: Excludes = NOTHING
     update: bool = False
     max_delete: int | None = None
-    backups: Backups | None = None
 
 
 class Step(Enum):

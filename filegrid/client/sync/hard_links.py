@@ -11,7 +11,7 @@ import posixpath
 from collections.abc import Mapping
 from urllib.parse import quote, unquote
 
-from filegrid.client.stat import Stat
+from filegrid.client import Stat
 
 KEY = "hard-link"
 

@@ -23,7 +23,7 @@ from filegrid.errors import AlreadyExists, GridError, IsAFolder, NoSuchPath
 OWNER_BITS = 0o700
 
 
-class Entry(NamedTuple):
+class LocalEntry(NamedTuple):
     """Something in a folder, or named by itself.
 
     :ivar name: as the grid has it.
@@ -34,6 +34,10 @@ class Entry(NamedTuple):
     name: str
     info: os.stat_result
     link: bytes = b""
+
+    @property
+    def location(self) -> str:
+        return str(self.path)
 
     @property
     def is_file(self) -> bool:
@@ -69,7 +73,7 @@ class Found:
     :ivar unfinished: what downloads are writing to, or left behind.
     """
 
-    entries: list[Entry] = field(default_factory=list)
+    entries: list[LocalEntry] = field(default_factory=list)
     left_out: list[GridError] = field(default_factory=list)
     names_left_out: set[str] = field(default_factory=set)
     unfinished: list[Path] = field(default_factory=list)
@@ -145,15 +149,15 @@ def _add(found: Found, name: str, path: Path, info: os.stat_result, *, follow: b
         found.left_out.append(error)
         found.names_left_out.add(name)
     else:
-        found.entries.append(Entry(path, name, info, link))
+        found.entries.append(LocalEntry(path, name, info, link))
 
 
-def look(path: Path) -> Entry:
+def look(path: Path) -> LocalEntry:
     """What has this path, not what a link there leads to."""
     with local_errors(path):
         info = path.lstat()
         link = os.fsencode(path.readlink()) if stat.S_ISLNK(info.st_mode) else b""
-    return Entry(path, grid_name(path.name), info, link)
+    return LocalEntry(path, grid_name(path.name), info, link)
 
 
 def make_folder(path: Path, mode: int | None) -> bool:

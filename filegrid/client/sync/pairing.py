@@ -1,140 +1,84 @@
-"""A folder of this machine beside one of the grid: each name once, with what either has of it."""
+"""Match the listings of a source folder and a target folder by name."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
-from collections.abc import AsyncIterator, Iterable, Sequence
-from pathlib import Path
-from typing import NamedTuple
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from dataclasses import replace
 
-from filegrid.client.content import Content
-from filegrid.client.partial import is_partial
-from filegrid.client.stat import Stat
-from filegrid.client.sync.decision import Looks
-from filegrid.client.sync.exclude import Excludes
-from filegrid.client.sync.file_system import folded
-from filegrid.client.sync.local_folder import Entry
-from filegrid.client.sync.names import local_name
+from filegrid.client.sync.file_system import FileSystem, folded
+from filegrid.client.sync.file_tree import Folder, Page, Pair, S, T
 
 
-class Folder(NamedTuple):
-    """A folder that is on both sides, or will be.
-
-    :ivar path: in the grid.
-    :ivar inner: its path below the folder that is transferred, with a slash behind it; that one's
-        own is empty.
-    :ivar is_new: whether the side that receives has nothing in it.
-    """
-
-    path: str
-    local: Path
-    inner: str
-    is_new: bool
-
-
-class Pair(NamedTuple):
-    """What has one name in a folder.
-
-    :ivar source: how it looks where it comes from; None where it is not there.
-    :ivar target: likewise, where it goes to.
-    :ivar entry: of this machine, and `stat` of the grid: one of them may be missing.
-    :ivar content: of a file of the grid, where all that reading needs came with the listing.
-    """
-
-    folder: Folder
-    name: str
-    source: Looks | None
-    target: Looks | None
-    entry: Entry | None
-    stat: Stat | None
-    content: Content | None = None
-
-    @property
-    def path(self) -> str:
-        """In the grid."""
-        if self.stat is not None:
-            return self.stat.path
-        return f"{self.folder.path.rstrip('/')}/{self.name}"
-
-    @property
-    def local(self) -> Path:
-        return self.entry.path if self.entry else self.folder.local / local_name(self.name)
-
-    @property
-    def inner(self) -> str:
-        """Its path below the folder that is transferred."""
-        return self.folder.inner + self.name
-
-    @property
-    def size(self) -> int:
-        """Bytes to be moved."""
-        return self.source.size if self.source else 0
-
-    def as_folder(self, *, is_new: bool) -> Folder:
-        return Folder(self.path, self.local, f"{self.inner}/", is_new)
-
-
-def pair_of(
-    folder: Folder, up: bool, entry: Entry | None, stat: Stat | None, content: Content | None = None
-) -> Pair:
-    """:param up: whether it goes from this machine into the grid."""
-    here = entry.looks if entry is not None else None
-    there = looks_of(stat) if stat is not None else None
-    name = stat.name if stat is not None else entry.name if entry is not None else ""
-    source, target = (here, there) if up else (there, here)
-    return Pair(folder, name, source, target, entry, stat, content)
-
-
-def is_hidden(folder: Folder, stat: Stat, excludes: Excludes) -> bool:
-    """Whether something in a folder of the grid has no part in this."""
-    name = stat.name
-    return is_partial(name) or (
-        bool(excludes) and excludes.match(folder.inner + name, is_folder=stat.is_folder)
-    )
-
-
-def looks_of(stat: Stat) -> Looks:
-    time_ns = stat.modified_ns if stat.is_folder else stat.dated_ns
-    return Looks(stat.kind, stat.size, time_ns, stat.mode, stat.target, stat.replication)
-
-
-async def joined(
+async def paired(
     folder: Folder,
-    up: bool,
-    entries: Sequence[Entry],
-    pages: AsyncIterator[tuple[Sequence[Stat], str | None]],
-) -> AsyncIterator[list[Pair]]:
-    """Both sides by name, a page of the grid's at a time.
+    sources: AsyncIterator[Page[S]],
+    list_targets: Callable[[Sequence[S] | None], AsyncIterator[Page[T]]],
+) -> AsyncIterator[list[Pair[S, T]]]:
+    """Yield each name once, while holding at most one page of each listing.
 
-    :param entries: of this machine, in order.
-    :param pages: of the grid, in order, each with the name up to which it goes; None: to the end.
+    :param list_targets: called with all of the source's entries if they fit into one page.
     """
-    at = 0
-    async for page, last in pages:
-        end = len(entries)
-        if last is not None:
-            end = bisect_right(entries, last, at, key=lambda entry: entry.name)
-        stats = {stat.name: stat for stat in page}
-        pairs = [pair_of(folder, up, one, stats.pop(one.name, None)) for one in entries[at:end]]
-        yield pairs + [pair_of(folder, up, None, stat) for stat in stats.values()]
-        at = end
+    page = await anext(sources)
+    unreadable = {*page.unreadable}
+    source, source_end = page.entries, page.last
+    targets = list_targets(source if source_end is None else None)
+    target_page: Page[T] = Page(()) if folder.is_new else await anext(targets)
+    target, target_end = target_page.entries, target_page.last
+    while True:
+        end = min((one for one in (source_end, target_end) if one is not None), default=None)
+        by_name = {one.name: one for one in target if end is None or one.name <= end}
+        ready = [one for one in source if end is None or one.name <= end]
+        source, target = source[len(ready) :], target[len(by_name) :]
+        pairs = [pair_of(folder, one, by_name.pop(one.name, None)) for one in ready]
+        pairs += [
+            pair_of(folder, None, one) for one in by_name.values() if one.name not in unreadable
+        ]
+        yield pairs
+        if end is None:
+            break
+        if source_end == end:
+            page = await anext(sources)
+            unreadable |= page.unreadable
+            source, source_end = page.entries, page.last
+        if target_end == end:
+            target_page = await anext(targets)
+            target, target_end = target_page.entries, target_page.last
 
 
-def one_spelling(pairs: Iterable[Pair]) -> tuple[list[Pair], list[tuple[Pair, str]]]:
-    """For a download to where `File` and `file` are one name: what is there under another spelling
-    belongs to the file that the grid has.
+def pair_of(folder: Folder, source: S | None, target: T | None) -> Pair[S, T]:
+    """Pair two entries, of which at least one is given."""
+    entry = source or target
+    assert entry is not None
+    source_looks = None if source is None else source.looks
+    target_looks = None if target is None else target.looks
+    return Pair(folder, entry.name, source, target, source_looks, target_looks)
 
-    :returns: also what of the grid has no room there, each with the name that takes it.
+
+def as_stored(pair: Pair[S, T], file_system: FileSystem) -> Pair[S, T]:
+    """Round the source's time as the target's file system would."""
+    looks = pair.source_looks
+    if looks is None:
+        return pair
+    stored = looks._replace(modified_ns=file_system.kept(looks.modified_ns))
+    return replace(pair, source_looks=stored)
+
+
+def fold_case(
+    pairs: Iterable[Pair[S, T]],
+) -> tuple[list[Pair[S, T]], list[tuple[Pair[S, T], str]]]:
+    """Merge the pairs whose names a case-insensitive target treats as one.
+
+    :returns: the merged pairs, and each source entry that clashes, with the name that it clashes
+        with.
     """
-    found: dict[str, Pair] = {}
+    found: dict[str, Pair[S, T]] = {}
     clashes = []
-    for pair in sorted(pairs, key=lambda pair: (pair.stat is None, pair.entry is None)):
+    for pair in sorted(pairs, key=lambda pair: (pair.source is None, pair.target is None)):
         other = found.setdefault(folded(pair.name), pair)
         if other is pair:
             continue
-        if pair.stat is not None:
+        if pair.source is not None:
             clashes.append((pair, other.name))
-        elif other.entry is None:
-            merged = pair_of(other.folder, False, pair.entry, other.stat, other.content)
-            found[folded(pair.name)] = merged
+        elif other.target is None:
+            found[folded(pair.name)] = pair_of(other.folder, other.source, pair.target)
     return [*found.values()], clashes

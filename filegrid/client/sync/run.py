@@ -7,11 +7,12 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
-from filegrid.client.grid import GridClient
-from filegrid.client.sync.backups import Backups, GridBackups, LocalBackups
+from filegrid.client import FileClient
+from filegrid.client.sync.backups import GridBackups, LocalBackups
 from filegrid.client.sync.decision import Rules
+from filegrid.client.sync.downloads import receive
 from filegrid.client.sync.exclude import Excludes, exactly
-from filegrid.client.sync.receiving import receive
+from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.transfer import Synced
 from filegrid.client.sync.uploads import send
 from filegrid.client.walking import Report
@@ -21,7 +22,7 @@ IN_GRID = "grid:"
 
 
 async def sync(
-    client: GridClient,
+    client: FileClient,
     source: str | os.PathLike[str],
     target: str | os.PathLike[str],
     *,
@@ -62,16 +63,15 @@ async def sync(
         excludes=Excludes(patterns),
         update=update,
         max_delete=max_delete,
-        backups=backups,
     )
     if to_grid is not None:
-        return await send(client, Path(source), to_grid, rules, report)
+        return await send(client, Path(source), to_grid, rules, report, backups)
     assert from_grid is not None
-    return await receive(client, from_grid, Path(target), rules, report)
+    return await receive(client, from_grid, Path(target), rules, report, backups)
 
 
 async def sync_all(
-    client: GridClient,
+    client: FileClient,
     source: str | os.PathLike[str],
     target: str | os.PathLike[str],
     failed: Callable[[GridError], None] | None,
@@ -92,12 +92,12 @@ async def sync_all(
 
 
 async def _backups(
-    client: GridClient, folder: str | os.PathLike[str], target: str | os.PathLike[str]
-) -> Backups:
+    client: FileClient, folder: str | os.PathLike[str], target: str | os.PathLike[str]
+) -> Backups[Any]:
     """Return the backup folder, which must be on the same side as `target`."""
     name, in_grid, to_grid = os.fspath(folder), _grid_path(folder), _grid_path(target)
     if to_grid is None and in_grid is None:
-        return await client.context.runtime.threads.run(LocalBackups, client, name, Path(target))
+        return await client.runtime.threads.run(LocalBackups, client.runtime, name, Path(target))
     if to_grid is not None and not name.startswith("/"):
         return GridBackups(client, name.removeprefix(IN_GRID), to_grid)
     kind = "local" if to_grid is None else IN_GRID

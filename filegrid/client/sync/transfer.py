@@ -1,4 +1,4 @@
-"""What transfers of whole folders do, whichever way they go.
+"""Transfer a folder from one file tree to another.
 
 Both sides are listed folder by folder and compared by name; only what differs is moved. What the
 source does not have is removed at the very end, and only if all before it went well: a folder that
@@ -7,32 +7,28 @@ could not be read looks as if it were empty.
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any
+from typing import Any, Generic
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.batch_writer import read_groups
-from filegrid.client.comparing import is_same
-from filegrid.client.grid import GridClient
-from filegrid.client.local_source import read_small
+from filegrid.client import Window
+from filegrid.client.local_source import read_groups
 from filegrid.client.sync.decision import Rules, Step, decide, is_newer
-from filegrid.client.sync.pairing import Folder, Pair
+from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair, S, T
+from filegrid.client.sync.pairing import as_stored, fold_case, pair_of, paired
 from filegrid.client.walking import (
     FILES_IN_FLIGHT,
     FOLDERS_IN_FLIGHT,
     Report,
-    Usage,
     counting,
     differs,
     one_file,
     visit_all,
 )
-from filegrid.client.window import Window
-from filegrid.errors import GridError, IsAFolder, Unavailable
+from filegrid.errors import AlreadyExists, GridError, IsAFolder, Unavailable
 
 IS_MOUNTED = "is its disk mounted? To empty the target, remove what is in it"
 
@@ -69,96 +65,103 @@ class Synced:
     replaced_newer: int = 0
 
 
-class Transfer(ABC):
-    """One transfer of many files.
+class Tally:
+    """Counts the bytes, failures and omissions of a transfer, and passes them on to `report`.
 
-    :ivar done: so far.
-    :ivar source: as errors name it.
+    :ivar report: the report that the transfer and both of its trees write to.
     """
 
-    def __init__(self, client: GridClient, rules: Rules, report: Report) -> None:
+    def __init__(self, report: Report) -> None:
         self.done = Synced()
-        self.source = ""
-        self._client = client
-        self._run = client.context.runtime.threads.run
+        self.report = replace(report, moved=self._move, failed=self._fail, left_out=self._leave_out)
+        self._next = report
+
+    def _move(self, size: int) -> None:
+        self.done.sent_bytes += size
+        self._next.moved(size)
+
+    def _fail(self, error: GridError) -> None:
+        self.done.failed += 1
+        self._next.failed(error)
+
+    def _leave_out(self, error: GridError) -> None:
+        self.done.left_out += 1
+        self._next.leave_out(error)
+
+
+class Transfer(Generic[S, T]):
+    """One transfer of many files from one tree to another.
+
+    :ivar done: the counts so far.
+    """
+
+    def __init__(
+        self, source: FileTree[S, Any], target: FileTree[T, S], rules: Rules, tally: Tally
+    ) -> None:
+        self.done = tally.done
+        self._source = source
+        self._target = target
         self._rules = rules
-        self._told = report
-        self._report = replace(
-            report, moved=self._move, failed=self._fail, left_out=self._leave_out
-        )
+        self._report = tally.report
         self._files = Window(FILES_IN_FLIGHT)
         self._is_empty = True
-        self._extras: list[Pair] = []
-        self._blocked: list[Pair] = []
-        self._twins: list[Pair] = []
+        self._extras: list[Pair[S, T]] = []
+        self._blocked: list[Pair[S, T]] = []
+        self._hard_links: dict[Hashable, list[Pair[S, T]]] = {}
 
-    async def run(self, top: Folder) -> Synced:
-        """Move all that is in a folder.
+    async def run(self) -> Synced:
+        """Create the target's root if it is missing, and transfer everything in the source's root.
 
-        :raises Unavailable: where the grid cannot be reached any more.
-        :raises GridError: where the source is empty, and all of the target would be removed.
+        :raises Unavailable: if the grid can no longer be reached.
+        :raises GridError: if either root is unusable, or the source is empty and everything in the
+            target would be deleted.
         """
-        async with counting(self._report, self._count):
+        root = await self._source.read_root()
+        return await self.fill(is_new=await self._target.make_root(root.looks))
+
+    async def fill(self, *, is_new: bool = False) -> Synced:
+        """Transfer the source's entries into the target's root, which is left as it is.
+
+        :param is_new: whether the target's root is known to be empty.
+        """
+        top = Folder(self._source.root, self._target.root, "", is_new)
+        async with counting(self._report, self._source.usage):
             async with self._files:
                 await visit_all([top], self._visit)
-            if self._twins:
-                await self._bring_twins()
+            if self._hard_links:
+                await self._bring_hard_links()
             if self._rules.delete:
                 await self._clear()
-            await self._finish()
+            if not self._rules.dry_run:
+                await self._target.finish(has_failures=bool(self.done.failed))
         return self.done
 
-    # What each way does by itself
+    async def _pairs(self, folder: Folder) -> AsyncIterator[list[Pair[S, T]]]:
+        """Yield the entries of a folder on both sides, as the target would store them."""
+        file_system = self._target.file_system
+        pages = paired(
+            folder,
+            self._source_pages(folder),
+            lambda only: self._target.list_target(folder, None if self._rules.delete else only),
+        )
+        if file_system.folds_case:
+            pairs, clashes = fold_case([pair async for page in pages for pair in page])
+            for pair, other in clashes:
+                what = f"the file system takes its name for {other!r}"
+                self._report.failed(AlreadyExists(what, self._target.location_of(pair)))
+            yield [as_stored(pair, file_system) for pair in pairs]
+            return
+        async for page in pages:
+            is_exact = file_system.tick_ns == 1
+            yield page if is_exact else [as_stored(pair, file_system) for pair in page]
 
-    @abstractmethod
-    def _pairs(self, folder: Folder) -> AsyncIterator[list[Pair]]:
-        """What is in a folder on either side, but for what is excluded."""
-
-    @abstractmethod
-    async def _in_target(self, folder: Folder) -> list[Pair]:
-        """List a folder that only the target has, without the excluded entries."""
-
-    @abstractmethod
-    def _place(self, pair: Pair) -> str:
-        """How errors name where it goes to."""
-
-    @abstractmethod
-    async def _enter(self, pair: Pair) -> Folder:
-        """Make a folder, where there is none."""
-
-    @abstractmethod
-    async def _send(self, pairs: Sequence[Pair]) -> None:
-        """Begin to move files and links."""
-
-    @abstractmethod
-    async def _dress(self, pair: Pair) -> None:
-        """Give what is there the permissions and time of its source."""
-
-    @abstractmethod
-    async def _remove(self, pair: Pair) -> None:
-        """Take away what is there, but for what is excluded."""
-
-    @abstractmethod
-    def _is_twin(self, pair: Pair) -> bool:
-        """Whether the source may have other names."""
-
-    @abstractmethod
-    def _groups(self) -> list[list[Pair]]:
-        """Those of `_twins`, the names of each file by themselves and in order."""
-
-    @abstractmethod
-    async def _link(self, pair: Pair, first: Pair) -> bool:
-        """Make it another name of `first`; false where it has to be moved by itself."""
-
-    @abstractmethod
-    async def _count(self) -> Usage:
-        """What the source holds."""
-
-    @abstractmethod
-    async def _finish(self) -> None:
-        """All is there."""
-
-    # What both do
+    async def _source_pages(self, folder: Folder) -> AsyncIterator[Page[S]]:
+        async for page in self._source.list_source(folder):
+            for error in page.left_out:
+                self._report.leave_out(error)
+            for error in page.failures:
+                self._report.failed(error)
+            yield page
 
     async def _visit(self, folder: Folder, below: list[Folder]) -> None:
         try:
@@ -167,55 +170,64 @@ class Transfer(ABC):
         except Unavailable:
             raise
         except GridError as error:  # as where somebody removed it meanwhile
-            self._fail(error)
+            self._report.failed(error)
 
-    async def _take(self, pairs: Sequence[Pair], below: list[Folder]) -> None:
-        folders: list[Pair] = []
-        files: list[Pair] = []
+    async def _take(self, pairs: Sequence[Pair[S, T]], below: list[Folder]) -> None:
+        folders: list[Pair[S, T]] = []
+        files: list[Pair[S, T]] = []
         for pair in pairs:
-            if pair.source is None:
+            source, looks = pair.source, pair.source_looks
+            if source is None or looks is None:
                 if self._rules.delete and not self._holds_backups(pair):
                     self._extras.append(pair)
                 continue
             if pair.inner.partition("/")[0] not in SYSTEM_NAMES:
                 self._is_empty = False
-            if pair.source.kind == "folder":
+            if looks.kind == "folder":
                 folders.append(pair)
-            elif pair.source.kind == "other":
-                self._leave_out(GridError("a socket, pipe or device was left out", str(pair.local)))
-            elif self._rules.update and is_newer(pair.target, pair.source):
+            elif looks.kind == "other":
+                what = "a socket, pipe or device was left out"
+                self._report.leave_out(GridError(what, source.location))
+            elif self._rules.update and is_newer(pair.target_looks, pair.source_looks):
                 self._skip(pair)
             else:
-                self._report.expected(pair.source.size)
-                (self._twins if self._is_twin(pair) else files).append(pair)
+                self._report.expected(looks.size)
+                key = self._source.hard_link_key(source) if self._target.keeps_hard_links else None
+                (files if key is None else self._hard_links.setdefault(key, [])).append(pair)
         if folders:
             below += await self._enter_all(folders)
         await self._sort(files)
 
-    def _holds_backups(self, pair: Pair) -> bool:
-        backups = self._rules.backups
+    def _holds_backups(self, pair: Pair[S, T]) -> bool:
+        backups = self._target.backups
         return backups is not None and backups.inner.startswith(f"{pair.inner}/")
 
-    def _skip(self, pair: Pair) -> None:
+    def _skip(self, pair: Pair[S, T]) -> None:
         self.done.skipped_newer += 1
         self._report.did("skip", pair.inner)
         self._report.expected(pair.size)
         self._report.kept(pair.size)
         self._report.ended()
 
-    async def _enter_all(self, pairs: Sequence[Pair]) -> list[Folder]:
+    async def _enter_all(self, pairs: Sequence[Pair[S, T]]) -> list[Folder]:
         """Those that can be gone on with."""
         entered: dict[str, Folder] = {}
 
-        async def enter(pair: Pair) -> None:
-            is_blocked = pair.target is not None and pair.target.kind != "folder"
-            if is_blocked and self._rules.exact:
+        async def enter(pair: Pair[S, T]) -> None:
+            assert pair.source is not None
+            is_new = pair.target_looks is None or pair.target_looks.kind != "folder"
+            location = pair.source.location
+            if is_new and pair.target is not None and self._rules.exact:
                 if not self._rules.dry_run:
-                    await self._back_up(pair)
-                    await self._remove(pair)
-                pair = pair._replace(target=None)
-            entered[pair.name] = await self._enter(pair)
-            source, target = pair.source, pair.target
+                    await self._target.back_up(pair)
+                    await self._target.remove(pair)
+                pair = replace(pair, target_looks=None)
+            if not self._rules.dry_run:
+                is_new = await self._target.make_folder(pair)
+            entered[pair.name] = Folder(
+                location, self._target.location_of(pair), f"{pair.inner}/", is_new
+            )
+            source, target = pair.source_looks, pair.target_looks
             if self._rules.dresses and source and target and source.mode not in (None, target.mode):
                 self.done.updated += 1
                 self._report.did("update", f"{pair.inner}/")
@@ -225,12 +237,12 @@ class Transfer(ABC):
                 await window.add(self._safely(partial(enter, pair)))
         return [entered[pair.name] for pair in pairs if pair.name in entered]
 
-    async def _sort(self, pairs: Sequence[Pair]) -> None:
+    async def _sort(self, pairs: Sequence[Pair[S, T]]) -> None:
         """Do with files and links what their looks, or their bytes, say."""
         send, compare = [], []
         for pair in pairs:
-            assert pair.source is not None
-            step = decide(pair.source, pair.target, self._rules)
+            assert pair.source_looks is not None
+            step = decide(pair.source_looks, pair.target_looks, self._rules)
             if step is Step.KEEP:
                 await self._keep(pair)
             elif step is Step.SEND:
@@ -241,92 +253,96 @@ class Transfer(ABC):
                 self._blocked.append(pair)
             elif step is Step.CLEAR:
                 self._refuse(
-                    IsAFolder("a folder is in the way", self._place(pair), advice="move it away")
+                    IsAFolder(
+                        "a folder is in the way",
+                        self._target.location_of(pair),
+                        advice="move it away",
+                    )
                 )
             else:
-                self._refuse(differs(self._place(pair)))
+                self._refuse(differs(self._target.location_of(pair)))
         await self._bring(send)
         for batch in read_groups(compare, lambda pair: pair.size):
-            await self._bring(await self._others(batch))
+            await self._bring(await self._changed(batch))
 
-    async def _others(self, pairs: Sequence[Pair]) -> list[Pair]:
-        """Those whose bytes are not the same, and are to be replaced."""
-        others = []
-        contents = await self._run(read_small, [pair.local for pair in pairs])
-        for pair, content in zip(pairs, contents, strict=True):
-            assert pair.stat is not None
-            try:
-                if isinstance(content, GridError):
-                    raise content
-                local = pair.local if content is None else content.data
-                if await is_same(self._client.context.runtime, local, pair.stat):
-                    await self._keep(pair)
-                elif self._rules.overwrite:
-                    others.append(pair)
-                else:
-                    raise differs(self._place(pair))
-            except GridError as error:
-                self._refuse(error)
-        return others
+    async def _changed(self, pairs: Sequence[Pair[S, T]]) -> list[Pair[S, T]]:
+        """Compare contents, and return the pairs that differ and may be replaced."""
+        changed = []
+        for pair, is_same in zip(pairs, await self._target.compare(pairs), strict=True):
+            if isinstance(is_same, GridError):
+                self._refuse(is_same)
+            elif is_same:
+                await self._keep(pair)
+            elif self._rules.overwrite:
+                changed.append(pair)
+            else:
+                self._refuse(differs(self._target.location_of(pair)))
+        return changed
 
-    async def _keep(self, pair: Pair) -> None:
+    async def _keep(self, pair: Pair[S, T]) -> None:
+        self._target.note_unchanged(pair)
         if self._kept(pair) or self._rules.dry_run:
             self._report.ended()
         else:
-            await self._files.add(one_file(partial(self._dress, pair), self._report))
+            update = partial(self._target.set_attributes, pair)
+            await self._files.add(one_file(update, self._report))
 
-    def _kept(self, pair: Pair) -> bool:
+    def _kept(self, pair: Pair[S, T]) -> bool:
         """Note that it is there; whether it looks as it should, too."""
         self.done.unchanged += 1
         self._report.kept(pair.size)
-        is_dressed = self._is_dressed(pair)
+        is_dressed = self._is_dressed(pair) and self._target.has_extra_attributes(pair)
         if not is_dressed:
             self.done.updated += 1
             self._report.did("update", pair.inner)
         return is_dressed
 
-    def _is_dressed(self, pair: Pair) -> bool:
+    def _is_dressed(self, pair: Pair[S, T]) -> bool:
         """Whether what is there has the permissions and time that it should have."""
-        source, target = pair.source, pair.target
+        source, target = pair.source_looks, pair.target_looks
         if not self._rules.dresses or source is None or target is None:
             return True
         return source.mode in (None, target.mode) and (
             source.modified_ns in (None, target.modified_ns)
         )
 
-    async def _bring(self, pairs: Sequence[Pair]) -> None:
+    async def _bring(self, pairs: Sequence[Pair[S, T]]) -> None:
         if not self._rules.dry_run:
-            await self._send(await self._backed_up(pairs))
+            ready = await self._prefetched(await self._backed_up(pairs))
+            await self._target.write(ready, self._files, self._sent)
             return
         for pair in pairs:
             self.done.sent_bytes += pair.size
             self._sent(pair)
             self._report.ended()
 
-    def _sent(self, pair: Pair) -> None:
+    async def _prefetched(self, pairs: Sequence[Pair[S, T]]) -> Sequence[Pair[S, T]]:
+        """Let the source prepare to be read, if all pairs are in one folder."""
+        if not pairs or any(pair.folder is not pairs[0].folder for pair in pairs):
+            return pairs
+        entries = [pair.source for pair in pairs if pair.source is not None]
+        fetched = await self._source.prefetch(pairs[0].folder, entries)
+        if fetched is entries:
+            return pairs
+        return [replace(pair, source=entry) for pair, entry in zip(pairs, fetched, strict=True)]
+
+    def _sent(self, pair: Pair[S, T]) -> None:
         self.done.sent += 1
         self._report.did("send", pair.inner)
-        if self._rules.exact and is_newer(pair.target, pair.source):
+        if self._rules.exact and is_newer(pair.target_looks, pair.source_looks):
             self.done.replaced_newer += 1
             verb = "would replace" if self._rules.dry_run else "replaced"
-            self._report.noted(
-                f"{verb} {self._place(pair)} with an older file; --update skips newer files"
-            )
+            location = self._target.location_of(pair)
+            self._report.noted(f"{verb} {location} with an older file; --update skips newer files")
 
-    async def _back_up(self, pair: Pair) -> None:
-        """Copy the target's file or link to the backup folder, if there is one."""
-        backups = self._rules.backups
-        if backups is not None and pair.target is not None and pair.target.kind in ("file", "link"):
-            await backups.save(pair)
-
-    async def _backed_up(self, pairs: Sequence[Pair]) -> Sequence[Pair]:
+    async def _backed_up(self, pairs: Sequence[Pair[S, T]]) -> Sequence[Pair[S, T]]:
         """Back up the targets of `pairs`, and return the pairs that are now safe to replace."""
-        if self._rules.backups is None:
+        if self._target.backups is None:
             return pairs
         saved: set[str] = set()
 
-        async def save(pair: Pair) -> None:
-            await self._back_up(pair)
+        async def save(pair: Pair[S, T]) -> None:
+            await self._target.back_up(pair)
             saved.add(pair.inner)
 
         async with Window(FILES_IN_FLIGHT) as window:
@@ -336,21 +352,27 @@ class Transfer(ABC):
             self._report.ended()
         return [pair for pair in pairs if pair.inner in saved]
 
-    async def _bring_twins(self) -> None:
-        """Files with several names: each is moved once."""
-        groups = self._groups()
+    async def _bring_hard_links(self) -> None:
+        """Transfer each file that has several names once, and link its other names to it."""
+        groups = [sorted(group, key=lambda pair: pair.inner) for group in self._hard_links.values()]
+        self._target.plan_hard_links(groups)
         if self._rules.dry_run:
-            await self._sort(self._twins)
+            await self._sort([pair for group in groups for pair in group])
             return
         async with self._new_window():
             await self._sort([group[0] for group in groups])
-        alone: list[Pair] = []
+        alone: list[Pair[S, T]] = []
 
-        async def link(pair: Pair, first: Pair) -> None:
-            if await self._link(pair, first):
-                self._report.ended()
-            else:
+        async def link(pair: Pair[S, T], first: Pair[S, T]) -> None:
+            outcome = await self._target.link(pair, first)
+            if outcome is Linked.IMPOSSIBLE:
                 alone.append(pair)
+                return
+            if outcome is Linked.NOW:
+                self._sent(pair)
+            else:
+                self._kept(pair)
+            self._report.ended()
 
         async with self._new_window() as window:
             for first, *others in groups:
@@ -370,18 +392,18 @@ class Transfer(ABC):
         """
         if self._is_empty and self._extras:
             what = "this source is empty, and nothing was deleted"
-            raise GridError(what, self.source, advice=IS_MOUNTED)
+            raise GridError(what, self._source.root, advice=IS_MOUNTED)
         if self.done.failed:
             self._report.noted("nothing was deleted, as not all went well before")
             return
         removed: set[str] = set()
 
-        async def remove(pair: Pair) -> None:
+        async def remove(pair: Pair[S, T]) -> None:
             if not self._rules.dry_run:
-                if self._rules.backups is not None:
+                if self._target.backups is not None:
                     for one in await self._subtree(pair):
-                        await self._back_up(one)
-                await self._remove(pair)
+                        await self._target.back_up(one)
+                await self._target.remove(pair)
             removed.add(pair.inner)
             self.done.deleted += 1
             self._report.did("delete", pair.inner)
@@ -389,11 +411,13 @@ class Transfer(ABC):
         async with self._new_window() as window:
             for pair in await self._within_max_delete([*self._extras, *self._blocked]):
                 await window.add(self._safely(partial(remove, pair)))
-        unblocked = [pair._replace(target=None) for pair in self._blocked if pair.inner in removed]
+        unblocked = [
+            replace(pair, target_looks=None) for pair in self._blocked if pair.inner in removed
+        ]
         async with self._new_window():
             await self._bring(unblocked)
 
-    async def _within_max_delete(self, pairs: list[Pair]) -> list[Pair]:
+    async def _within_max_delete(self, pairs: list[Pair[S, T]]) -> list[Pair[S, T]]:
         """Return the pairs that may be deleted, and report the others as one failure.
 
         A folder counts with everything in it, and is deleted whole or not at all.
@@ -411,15 +435,17 @@ class Transfer(ABC):
                 skipped += entries
         if skipped:
             what = f"--max-delete={limit} prevented {skipped:,} of {count + skipped:,} deletions"
-            self._fail(GridError(what, advice="check the source, or raise the limit"))
+            self._report.failed(GridError(what, advice="check the source, or raise the limit"))
         return allowed
 
-    async def _subtree(self, top: Pair) -> list[Pair]:
+    async def _subtree(self, top: Pair[S, T]) -> list[Pair[S, T]]:
         """Return `top` and everything that deleting it would remove from the target."""
         found = [top]
         for pair in found:  # grows as folders are listed
-            if pair.target is not None and pair.target.kind == "folder":
-                found += await self._in_target(pair.as_folder(is_new=False))
+            if pair.target is not None and pair.target.looks.kind == "folder":
+                folder = Folder("", pair.target.location, f"{pair.inner}/", is_new=False)
+                async for page in self._target.list_target(folder, None):
+                    found += [pair_of(folder, None, entry) for entry in page.entries]
         return found
 
     # What is told
@@ -431,21 +457,9 @@ class Transfer(ABC):
         except Unavailable:
             raise
         except GridError as error:
-            self._fail(error)
-
-    def _move(self, size: int) -> None:
-        self.done.sent_bytes += size
-        self._told.moved(size)
+            self._report.failed(error)
 
     def _refuse(self, error: GridError) -> None:
         """Of a file that was expected."""
-        self._fail(error)
+        self._report.failed(error)
         self._report.ended()
-
-    def _fail(self, error: GridError) -> None:
-        self.done.failed += 1
-        self._told.failed(error)
-
-    def _leave_out(self, error: GridError) -> None:
-        self.done.left_out += 1
-        self._told.leave_out(error)

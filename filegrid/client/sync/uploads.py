@@ -3,22 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from functools import partial
+from dataclasses import replace
 from pathlib import Path
 
-from filegrid.client.grid import GridClient
-from filegrid.client.paths import normal
+from filegrid.client import FileClient, normal
+from filegrid.client.attributes import NOT_KEPT
+from filegrid.client.saving import Saves
 from filegrid.client.sync.decision import Rules
-from filegrid.client.sync.local_folder import gather
-from filegrid.client.sync.pairing import Folder
-from filegrid.client.sync.sending import Sending
-from filegrid.client.sync.transfer import Synced
+from filegrid.client.sync.file_tree import Backups
+from filegrid.client.sync.grid_entry import GridEntry
+from filegrid.client.sync.grid_tree import GridTree
+from filegrid.client.sync.local_folder import LocalEntry
+from filegrid.client.sync.local_tree import LocalTree
+from filegrid.client.sync.transfer import Synced, Tally, Transfer
 from filegrid.client.walking import Report
 from filegrid.errors import NotAFolder
+from filegrid.levels import Level
 
 
 async def upload_folder(
-    client: GridClient,
+    client: FileClient,
     source: Path,
     path: str,
     *,
@@ -48,17 +52,21 @@ async def upload_folder(
     await send(client, source, path, rules, report)
 
 
-async def send(client: GridClient, source: Path, path: str, rules: Rules, report: Report) -> Synced:
-    """As :func:`upload_folder`, by these rules."""
-    path = normal(path)
-    sending = await Sending.begin(client, rules, report)
-    sending.source = str(source)
-    is_new = await sending.make_top(source, path)
-    return await sending.run(Folder(path, source, "", is_new))
+async def send(
+    client: FileClient,
+    source: Path,
+    path: str,
+    rules: Rules,
+    report: Report,
+    backups: Backups[GridEntry] | None = None,
+) -> Synced:
+    """Transfer the local folder `source` to the grid folder `path`."""
+    transfer = await _upload(client, source, normal(path), rules, report, backups=backups)
+    return await transfer.run()
 
 
 async def upload_into(
-    client: GridClient,
+    client: FileClient,
     sources: Sequence[Path],
     path: str,
     *,
@@ -81,6 +89,30 @@ async def upload_into(
         follow=follow,
         checksum=checksum,
     )
-    sending = await Sending.begin(client, rules, report)
-    sending.look = partial(gather, sources, recursive=recursive)
-    await sending.run(Folder(top.path, Path(), "", is_new=False))
+    transfer = await _upload(
+        client, Path(), top.path, rules, report, named=sources, recursive=recursive
+    )
+    await transfer.fill()
+
+
+async def _upload(
+    client: FileClient,
+    source: Path,
+    path: str,
+    rules: Rules,
+    report: Report,
+    *,
+    backups: Backups[GridEntry] | None = None,
+    named: Sequence[Path] | None = None,
+    recursive: bool = True,
+) -> Transfer[LocalEntry, GridEntry]:
+    keeps_attributes = (await client.settings()).level >= Level.ATTRIBUTES
+    if not keeps_attributes:  # nor can those heads store links
+        report.noted(NOT_KEPT)
+        rules = replace(rules, follow=True, dresses=False)
+    tally = Tally(report)
+    saves = Saves(client.runtime)  # a source saves nothing, so this needs no closing
+    local = LocalTree(saves, source, rules, tally.report, named=named, recursive=recursive)
+    grid = GridTree(client, path, rules, tally.report, keeps_attributes=keeps_attributes)
+    grid.backups = backups
+    return Transfer(local, grid, rules, tally)

@@ -12,7 +12,7 @@ from typing import Any
 from filegrid.client import resumable
 from filegrid.client.local_target import LocalTarget
 from filegrid.client.partial import partial_name
-from filegrid.client.sync import receiving, sending
+from filegrid.client.sync import grid_tree, local_tree
 from filegrid.client.sync.file_system import FileSystem
 from filegrid.client.sync.run import sync
 from filegrid.client.sync.transfer import Synced
@@ -313,14 +313,14 @@ class Syncs(SyncCase):
         self.up(delete=True), self.down(delete=True)
         self.assertEqual({*files_below(self.back)}, {"a", partial_name("new", "0123abcd")})
         self.assertEqual(len(self.run_(self.client.list_page("/copy"))[0]), 2)
-        self.patch(sending, "LEFT_SECONDS", 0)
+        self.patch(grid_tree, "ABANDONED_SECONDS", 0)
         self.up(delete=True)
         self.assertEqual(len(self.run_(self.client.list_page("/copy"))[0]), 1)
 
     def test_names_of_one_spelling(self) -> None:
         """Where case does not count, a file is found as it is spelled there, and not deleted for
         that; one of two that differ in nothing else is told of."""
-        self.patch(receiving, "try_out", lambda *_: FileSystem(folds_case=True, tick_ns=10**9))
+        self.patch(local_tree, "try_out", lambda *_: FileSystem(folds_case=True, tick_ns=10**9))
         self.write({"Read.me": b"same", "d/x": b"x"})
         os.utime(self.local / "Read.me", ns=(0, 10**9 + 5))
         self.up()

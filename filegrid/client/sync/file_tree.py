@@ -1,0 +1,230 @@
+"""The interface between a transfer and each of its two sides: a tree of folders, files and links.
+
+A transfer reads one :class:`FileTree` and changes another. It sees only names and :class:`Looks`.
+The target moves the bytes, because the fastest way to do that depends on both kinds of tree.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import AsyncIterator, Callable, Hashable, Sequence, Set
+from dataclasses import dataclass
+from enum import Enum, auto
+from typing import Generic, NamedTuple, Protocol, TypeVar
+
+from filegrid.client import Window
+from filegrid.client.sync.decision import Looks
+from filegrid.client.sync.file_system import FileSystem
+from filegrid.client.walking import Usage
+from filegrid.errors import GridError
+
+
+class Entry(Protocol):
+    """A file, link or folder in a tree."""
+
+    @property
+    def name(self) -> str:
+        """Its name, spelled as in the grid."""
+
+    @property
+    def location(self) -> str:
+        """Its path, in the notation of its tree."""
+
+    @property
+    def looks(self) -> Looks: ...
+
+
+S = TypeVar("S", bound=Entry)
+"""The entries of the source."""
+T = TypeVar("T", bound=Entry)
+"""The entries of the target, or of the tree in question."""
+T_contra = TypeVar("T_contra", bound=Entry, contravariant=True)
+
+
+class Folder(NamedTuple):
+    """A folder that is being transferred."""
+
+    source: str
+    """Its location in the source."""
+    target: str
+    """Its location in the target."""
+    inner: str
+    """Its path below the root, with a trailing slash; empty for the root."""
+    is_new: bool
+    """Whether the target is known to have nothing in it."""
+
+
+@dataclass(slots=True)
+class Pair(Generic[S, T]):
+    """The source's and the target's entry of one name. Either may be missing.
+
+    :ivar source_looks: as the target would store them.
+    :ivar target_looks: also None once the transfer has removed the target's entry.
+    """
+
+    folder: Folder
+    name: str
+    source: S | None
+    target: T | None
+    source_looks: Looks | None
+    target_looks: Looks | None
+
+    @property
+    def inner(self) -> str:
+        """The path below the root."""
+        return self.folder.inner + self.name
+
+    @property
+    def size(self) -> int:
+        """The number of bytes to transfer."""
+        return self.source_looks.size if self.source_looks else 0
+
+
+@dataclass(frozen=True, slots=True)
+class Page(Generic[T]):
+    """A part of a folder's listing, without the excluded entries.
+
+    :ivar entries: sorted by name, unless this is the only page.
+    :ivar last: the name up to which the listing is now complete; None on the last page.
+    :ivar left_out: why entries that cannot be transferred are not listed.
+    :ivar unreadable: the names among those that exist, so the target must keep them.
+    :ivar failures: errors that make the transfer incomplete.
+    """
+
+    entries: Sequence[T]
+    last: str | None = None
+    left_out: Sequence[GridError] = ()
+    unreadable: Set[str] = frozenset()
+    failures: Sequence[GridError] = ()
+
+
+class Linked(Enum):
+    """The outcome of :meth:`FileTree.link`."""
+
+    ALREADY = auto()
+    NOW = auto()
+    IMPOSSIBLE = auto()
+    """The file must be transferred separately."""
+
+
+class Backups(Protocol[T_contra]):
+    """A folder that keeps the files which a transfer replaces or deletes."""
+
+    inner: str
+    """Its path below the target's root; empty if it is outside."""
+
+    async def save(self, entry: T_contra, inner: str) -> None:
+        """Copy a file or link to `inner` in this folder, replacing an earlier backup."""
+
+
+class FileTree(ABC, Generic[T, S]):
+    """One side of a transfer. It has entries of type `T`, and can store sources of type `S`.
+
+    A tree serves one transfer. In a dry run, no method that changes it is called.
+
+    :ivar root: the location of the folder that is transferred.
+    :ivar backups: keeps the files that are replaced or deleted.
+    :ivar file_system: how the tree stores names and times; known after :meth:`make_root`.
+    :ivar keeps_hard_links: whether the tree can store several names of one file.
+    """
+
+    root: str
+    backups: Backups[T] | None = None
+    file_system = FileSystem()
+    keeps_hard_links = True
+
+    # As the source
+
+    @abstractmethod
+    async def read_root(self) -> T:
+        """Return the root folder.
+
+        :raises GridError: if it cannot be the source of this transfer.
+        """
+
+    @abstractmethod
+    def list_source(self, folder: Folder) -> AsyncIterator[Page[T]]:
+        """List `folder.source`, in one page or more."""
+
+    async def prefetch(self, folder: Folder, entries: Sequence[T]) -> Sequence[T]:
+        """Return the same entries, with anything that is cheaper to fetch for all at once."""
+        return entries
+
+    @abstractmethod
+    def hard_link_key(self, entry: T) -> Hashable | None:
+        """Return a value that all names of one file share; None if the entry has no other name."""
+
+    @abstractmethod
+    async def usage(self) -> Usage:
+        """Count the files and bytes that would be listed."""
+
+    # As the target
+
+    @abstractmethod
+    async def make_root(self, source: Looks) -> bool:
+        """Create the root folder if it is missing, and return whether it was.
+
+        This is also called in a dry run, and then changes nothing.
+        """
+
+    @abstractmethod
+    def list_target(self, folder: Folder, only: Sequence[S] | None) -> AsyncIterator[Page[T]]:
+        """List `folder.target`, in one page or more.
+
+        :param only: if given, entries with other names may be omitted.
+        """
+
+    @abstractmethod
+    def location_of(self, pair: Pair[S, T]) -> str:
+        """Return the location that the pair has, or will have, in this tree."""
+
+    @abstractmethod
+    async def make_folder(self, pair: Pair[S, T]) -> bool:
+        """Create a folder or update its attributes, and return whether it is new."""
+
+    @abstractmethod
+    async def compare(self, pairs: Sequence[Pair[S, T]]) -> Sequence[bool | GridError]:
+        """Return for each pair of files whether their contents are the same."""
+
+    @abstractmethod
+    async def write(
+        self, pairs: Sequence[Pair[S, T]], window: Window, sent: Callable[[Pair[S, T]], None]
+    ) -> None:
+        """Store files and links, or start to in `window`. Report each one as ended.
+
+        :param sent: called for each pair that was stored.
+        """
+
+    def has_extra_attributes(self, pair: Pair[S, T]) -> bool:
+        """Return whether the attributes that :class:`Looks` does not cover are up to date."""
+        return True
+
+    @abstractmethod
+    async def set_attributes(self, pair: Pair[S, T]) -> None:
+        """Give an unchanged file or link the permissions and time of its source."""
+
+    @abstractmethod
+    async def remove(self, pair: Pair[S, T]) -> None:
+        """Remove the target's entry, except for excluded entries below it."""
+
+    async def back_up(self, pair: Pair[S, T]) -> None:
+        """Copy the target's file or link to the backup folder, if there is one."""
+        target, looks = pair.target, pair.target_looks
+        if self.backups is not None and target and looks and looks.kind in ("file", "link"):
+            await self.backups.save(target, pair.inner)
+
+    @abstractmethod
+    def plan_hard_links(self, groups: Sequence[Sequence[Pair[S, T]]]) -> None:
+        """Announce the files with several names, each as the list of its names."""
+
+    @abstractmethod
+    def note_unchanged(self, pair: Pair[S, T]) -> None:
+        """Record that a file is up to date, so that :meth:`link` can link to it."""
+
+    @abstractmethod
+    async def link(self, pair: Pair[S, T], first: Pair[S, T]) -> Linked:
+        """Make `pair` another name of `first`, backing up the file that it replaces."""
+
+    @abstractmethod
+    async def finish(self, *, has_failures: bool) -> None:
+        """Clean up after the last entry."""

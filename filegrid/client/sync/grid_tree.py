@@ -1,0 +1,358 @@
+"""A folder of the grid as the source or the target of a transfer."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import AsyncIterator, Callable, Hashable, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import TypeAlias
+
+from twisted.internet.defer import DeferredSemaphore
+
+from filegrid.client import Attributes, FileClient, NewFile, Stat, Window
+from filegrid.client.partial import is_partial
+from filegrid.client.sync.decision import Looks, Rules
+from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
+from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
+from filegrid.client.sync.hard_links import KEY, first_of, mark, with_mark
+from filegrid.client.sync.local_folder import LocalEntry
+from filegrid.client.walking import Report, Usage, differs, one_file, usage
+from filegrid.errors import (
+    AlreadyExists,
+    GridError,
+    IsAFolder,
+    NoSuchPath,
+    NotAFolder,
+    NotPermitted,
+    Unavailable,
+    VersionConflict,
+)
+
+ABANDONED_SECONDS = 86400.0
+"""A partial upload that has not grown for this long is abandoned."""
+
+LISTINGS_IN_FLIGHT = 4
+"""Listings with manifests in flight. Each covers a hundred files; with more, a head on a busy
+machine is occupied for so long that it loses its leadership."""
+
+MIN_PREFETCHED_FILES = 8
+"""From this many files of one folder on, one listing fetches all their manifests."""
+
+_Pair: TypeAlias = Pair[LocalEntry, GridEntry]
+
+
+class GridTree(FileTree[GridEntry, LocalEntry]):
+    """A folder of the grid.
+
+    :param named: as the source, list these paths in place of the root's entries.
+    :param recursive: whether `named` may include folders.
+    :param keeps_attributes: whether the heads support permissions, times and links.
+    """
+
+    def __init__(
+        self,
+        client: FileClient,
+        root: str,
+        rules: Rules,
+        report: Report,
+        *,
+        named: Sequence[str] | None = None,
+        recursive: bool = True,
+        keeps_attributes: bool = True,
+    ) -> None:
+        self.root = root
+        self.keeps_hard_links = self._keeps_attributes = keeps_attributes
+        self._client = client
+        self._rules = rules
+        self._report = report
+        self._named = named
+        self._recursive = recursive
+        self._listings = DeferredSemaphore(LISTINGS_IN_FLIGHT)
+        self._writer = client.batch_writer(
+            replication=rules.replication,
+            overwrite=rules.overwrite,
+            moved=report.moved,
+            noted=report.noted,
+            resumed=report.kept,
+        )
+        self._abandoned: list[Stat] = []
+        self._links_leading_out = 0
+        self._marks: dict[str, str] = {}  # the hard link metadata that each path should have
+        self._stored: dict[str, Stat] = {}  # the marked files that are up to date
+
+    # As the source
+
+    async def read_root(self) -> GridEntry:
+        is_complete = await self._client.can_list_all(self.root)
+        if self._rules.delete and not is_complete:
+            what = "you may read only some of its folders, and the others would be deleted here"
+            raise NotPermitted(what, self.root, advice="sync each of them, or leave out --delete")
+        stat = await self._client.stat(self.root)
+        self.root = stat.path
+        return GridEntry(self._client, stat.name, stat)
+
+    async def list_source(self, folder: Folder) -> AsyncIterator[Page[GridEntry]]:
+        if self._named is not None and not folder.inner:
+            yield await self._list_named(self._named)
+            return
+        after: str | None = ""
+        while after is not None:
+            if folder.is_new:  # every file will be read, so fetch the manifests too
+                async with self._listings:
+                    contents, after = await self._client.list_contents(folder.source, after)
+                entries = [
+                    GridEntry(self._client, one.stat.name, one.stat, one) for one in contents
+                ]
+            else:
+                entries, after = await self._list_page(folder.source, after)
+            yield Page(self._visible(folder.inner, entries), after)
+
+    async def _list_named(self, paths: Sequence[str]) -> Page[GridEntry]:
+        entries: dict[str, GridEntry] = {}
+        failures = []
+        for path in paths:
+            try:
+                stat = await self._client.stat(path)
+                if stat.name in entries:
+                    raise AlreadyExists("another source has this name", path)
+                if stat.is_folder and not self._recursive:
+                    raise IsAFolder("this is a folder", path, advice="download it with -r")
+                entries[stat.name] = GridEntry(self._client, stat.name, stat)
+            except Unavailable:
+                raise
+            except GridError as error:
+                failures.append(error)
+        return Page([*entries.values()], failures=failures)
+
+    async def prefetch(self, folder: Folder, entries: Sequence[GridEntry]) -> Sequence[GridEntry]:
+        wanted = {entry.name for entry in entries if entry.content is None}
+        if len(wanted) < MIN_PREFETCHED_FILES or (self._named is not None and not folder.inner):
+            return entries
+        found = {}
+        after: str | None = min(wanted)[:-1]
+        with suppress(NoSuchPath, NotAFolder):  # removed meanwhile, which each file will report
+            while after is not None and after < max(wanted):
+                page, after = await self._client.list_contents(folder.source, after)
+                found.update({one.stat.path: one for one in page if one.stat.name in wanted})
+        return [one._replace(content=found.get(one.stat.path, one.content)) for one in entries]
+
+    def hard_link_key(self, entry: GridEntry) -> Hashable | None:
+        first = first_of(entry.stat)
+        return None if first is None else (first, entry.stat.digest, entry.looks)
+
+    async def usage(self) -> Usage:
+        paths = [self.root] if self._named is None else self._named
+        found = [await usage(self._client, path) for path in paths]
+        return Usage(files=sum(one.files for one in found), bytes=sum(one.bytes for one in found))
+
+    # As the target
+
+    async def make_root(self, source: Looks) -> bool:
+        try:
+            old = await self._client.stat(self.root)
+        except NoSuchPath:
+            if self._rules.dry_run:
+                return True
+            if self._rules.exact:
+                await self._client.mkdir(posixpath.dirname(self.root), parents=True)
+            try:
+                await self._client.mkdir(self.root, attributes=self._attributes(source))
+            except AlreadyExists:  # another client has just created it
+                return False
+            return True
+        if not old.is_folder:
+            raise NotAFolder("this is a file, not a folder", self.root)
+        if self.root != "/" and not self._rules.dry_run:
+            await self._update_folder(old, source)
+        return False
+
+    async def list_target(
+        self, folder: Folder, only: Sequence[LocalEntry] | None
+    ) -> AsyncIterator[Page[GridEntry]]:
+        if only is not None and not only:
+            yield Page(())
+            return
+        after: str | None = only[0].name[:-1] if only else ""
+        while after is not None:
+            entries, after = await self._list_page(folder.target, after)
+            if only and after is not None and after >= only[-1].name:
+                after = None
+            yield Page(self._visible(folder.inner, entries), after)
+
+    def location_of(self, pair: _Pair) -> str:
+        if pair.target is not None:
+            return pair.target.stat.path
+        return f"{pair.folder.target.rstrip('/')}/{pair.name}"
+
+    async def make_folder(self, pair: _Pair) -> bool:
+        assert pair.source_looks is not None
+        if pair.target is not None and pair.target.stat.is_folder:
+            await self._update_folder(pair.target.stat, pair.source_looks)
+            return False
+        attributes = self._attributes(pair.source_looks)
+        await self._client.mkdir(self.location_of(pair), parents=True, attributes=attributes)
+        return True
+
+    async def compare(self, pairs: Sequence[_Pair]) -> Sequence[bool | GridError]:
+        files = [(one.source.path, one.target.stat) for one in pairs if one.source and one.target]
+        return await compare_with_local(self._client.runtime, files)
+
+    async def write(
+        self, pairs: Sequence[_Pair], window: Window, sent: Callable[[_Pair], None]
+    ) -> None:
+        files, by_path = [], {}
+        for pair in pairs:
+            assert pair.source is not None
+            if pair.source.link:
+                await window.add(one_file(partial(self._write_link, pair, sent), self._report))
+                continue
+            path = self.location_of(pair)
+            marked = (
+                Attributes(metadata={KEY: self._marks[path]}) if self._marks.get(path) else None
+            )
+            files.append(NewFile(pair.source.path, path, pair.size, marked))
+            by_path[path] = pair
+
+        def done(file: NewFile, outcome: Stat | GridError) -> None:
+            if isinstance(outcome, Stat):
+                sent(by_path[file.path])
+                if file.path in self._marks:
+                    self._stored[file.path] = outcome
+            elif isinstance(outcome, NoSuchPath) and outcome.subject == str(file.source):
+                self._report.noted(f"{outcome.subject}: it was removed meanwhile")
+            else:
+                self._report.failed(outcome)
+            self._report.ended()
+
+        await self._writer.write(files, window, done)
+
+    async def _write_link(self, pair: _Pair, sent: Callable[[_Pair], None]) -> None:
+        assert pair.source_looks is not None
+        path = self.location_of(pair)
+        self._links_leading_out += _leads_out(path, pair.source_looks.target, self.root)
+        writer = self._client.file_writer(
+            path,
+            replication=self._rules.replication,
+            overwrite=self._rules.overwrite,
+            attributes=self._attributes(pair.source_looks),
+        )
+        await writer.from_bytes(b"")
+        sent(pair)
+
+    def has_extra_attributes(self, pair: _Pair) -> bool:
+        assert pair.target is not None
+        stat = pair.target.stat
+        return stat.metadata.get(KEY, "") == self._marks.get(stat.path, "")
+
+    async def set_attributes(self, pair: _Pair) -> None:
+        assert pair.target is not None and pair.source_looks is not None
+        await self._update(pair.target.stat, pair.source_looks)
+
+    async def remove(self, pair: _Pair) -> None:
+        assert pair.target is not None
+        with suppress(NoSuchPath):  # another client removed it first
+            await self._remove(pair.target.stat, pair.inner)
+
+    async def _remove(self, stat: Stat, inner: str) -> bool:
+        """Remove an entry, and return False if excluded entries below it remain."""
+        if not stat.is_folder:
+            await self._client.remove(stat.path, if_version=stat.version)
+            return True
+        if not self._rules.excludes:
+            await self._client.remove(stat.path, recursive=True)
+            return True
+        client = self._client
+        below = [GridEntry(client, one.name, one) async for one in client.listdir(stat.path)]
+        visible = self._visible(f"{inner}/", below)
+        gone = [await self._remove(one.stat, f"{inner}/{one.name}") for one in visible]
+        if len(visible) < len(below) or not all(gone):
+            return False
+        await client.remove(stat.path)
+        return True
+
+    def plan_hard_links(self, groups: Sequence[Sequence[_Pair]]) -> None:
+        for group in groups:
+            if len(group) > 1:
+                paths = [self.location_of(pair) for pair in group]
+                self._marks.update((path, mark(path, paths[0])) for path in paths)
+
+    def note_unchanged(self, pair: _Pair) -> None:
+        if pair.target is not None and pair.target.stat.path in self._marks:
+            self._stored[pair.target.stat.path] = pair.target.stat
+
+    async def link(self, pair: _Pair, first: _Pair) -> Linked:
+        stored, path = self._stored.get(self.location_of(first)), self.location_of(pair)
+        if stored is None:
+            return Linked.IMPOSSIBLE
+        if pair.target is not None:
+            old = pair.target.stat
+            if self._rules.replication in (None, old.replication) and _same_content(old, stored):
+                await self.set_attributes(pair)
+                return Linked.ALREADY
+            if not self._rules.overwrite:
+                raise differs(path)
+        await self.back_up(pair)
+        await self._client.copy(
+            stored.path,
+            path,
+            overwrite=self._rules.overwrite,
+            replication=self._rules.replication,
+            metadata={KEY: self._marks[path]},
+        )
+        return Linked.NOW
+
+    async def finish(self, *, has_failures: bool) -> None:
+        if self._rules.delete and not has_failures:
+            for stat in self._abandoned:
+                with suppress(NoSuchPath, VersionConflict):  # its upload has resumed after all
+                    await self._client.remove(stat.path, now=True, if_version=stat.version)
+        if self._links_leading_out and not self._rules.exact:
+            text = "links lead out of what was stored; with -L what they lead to is stored"
+            self._report.noted(f"{text}: {self._links_leading_out}")
+
+    # Helpers
+
+    async def _list_page(self, path: str, after: str) -> tuple[list[GridEntry], str | None]:
+        stats, following = await self._client.list_page(path, after)
+        return [GridEntry(self._client, stat.name, stat) for stat in stats], following
+
+    def _visible(self, inner: str, entries: Sequence[GridEntry]) -> list[GridEntry]:
+        """Drop excluded entries and partial uploads, and remember the abandoned uploads."""
+        excludes, visible = self._rules.excludes or None, []
+        for entry in entries:
+            stat = entry.stat
+            if is_partial(entry.name):
+                if stat.mtime < self._client.runtime.wall_seconds() - ABANDONED_SECONDS:
+                    self._abandoned.append(stat)
+            elif not (excludes and excludes.match(inner + entry.name, is_folder=stat.is_folder)):
+                visible.append(entry)
+        return visible
+
+    def _attributes(self, looks: Looks) -> Attributes | None:
+        if not self._keeps_attributes:
+            return None
+        link = os.fsencode(looks.target)
+        return Attributes(mode=looks.mode, modified_ns=looks.modified_ns, link=link)
+
+    async def _update(self, old: Stat, looks: Looks) -> None:
+        if self._keeps_attributes:
+            metadata = with_mark(old.metadata, self._marks.get(old.path, ""))
+            await self._client.set_attributes(
+                old, mode=looks.mode, modified_ns=looks.modified_ns, metadata=metadata
+            )
+
+    async def _update_folder(self, old: Stat, looks: Looks) -> None:
+        with suppress(NotPermitted):  # permission to add files is enough to upload into it
+            await self._update(old, looks)
+
+
+def _same_content(stat: Stat, other: Stat) -> bool:
+    return (stat.kind, stat.size, stat.digest) == (other.kind, other.size, other.digest)
+
+
+def _leads_out(path: str, target: str, root: str) -> bool:
+    """Return whether a link at `path` points outside `root`."""
+    resolved = posixpath.normpath(posixpath.join(posixpath.dirname(path), target))
+    return target.startswith("/") or not f"{resolved}/".startswith(f"{root.rstrip('/')}/")

@@ -1,0 +1,276 @@
+"""A local folder as the source or the target of a transfer."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Hashable, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeAlias
+
+from twisted.internet.defer import DeferredSemaphore
+
+from filegrid.client import Window
+from filegrid.client.download import new_token, to_path
+from filegrid.client.local import local_errors
+from filegrid.client.local_target import Like, SmallFile, write_small
+from filegrid.client.partial import remove_if_left
+from filegrid.client.saving import MAX_TOGETHER, Saves
+from filegrid.client.sync.decision import Looks, Rules
+from filegrid.client.sync.file_system import try_out
+from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
+from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
+from filegrid.client.sync.local_folder import (
+    OWNER_BITS,
+    Dress,
+    Found,
+    LocalEntry,
+    dress,
+    gather,
+    look,
+    make_folder,
+    make_link,
+    make_twin,
+    remove,
+    scan,
+)
+from filegrid.client.sync.names import local_name
+from filegrid.client.walking import Report, Usage, one_file
+from filegrid.errors import GridError, NotAFolder
+
+SAVES_IN_FLIGHT = 2
+"""Groups of small files being saved: while the disk syncs one group, the next is written."""
+
+_Pair: TypeAlias = Pair[GridEntry, LocalEntry]
+
+
+class LocalTree(FileTree[LocalEntry, GridEntry]):
+    """A local folder. Nothing is written through a link below the root.
+
+    :param saves: writes small files in groups.
+    :param named: as the source, list these paths in place of the root's entries.
+    :param recursive: whether `named` may include folders.
+    """
+
+    def __init__(
+        self,
+        saves: Saves,
+        root: Path,
+        rules: Rules,
+        report: Report,
+        *,
+        named: Sequence[Path] | None = None,
+        recursive: bool = True,
+    ) -> None:
+        self.root = str(root)
+        self._saves = saves
+        self._runtime = saves.runtime
+        self._run = saves.runtime.threads.run
+        self._rules = rules
+        self._report = report
+        self._named = named
+        self._recursive = recursive
+        self._saving = DeferredSemaphore(SAVES_IN_FLIGHT)
+        self._folder_attributes: list[Dress] = []  # applied last, since each write changes them
+        self._part_files: list[Path] = []
+        self._linkable: dict[str, tuple[int, int] | None] = {}
+        """The first name of each file with several, once it is up to date; with its device and
+        inode if it was not rewritten."""
+        self._first_names: set[str] = set()
+
+    # As the source
+
+    async def read_root(self) -> LocalEntry:
+        root = Path(self.root)
+        entry = await self._run(look, root.resolve())
+        if not entry.is_folder:
+            raise NotAFolder("this is no folder", self.root, advice="a file is sent by 'put'")
+        return entry
+
+    async def list_source(self, folder: Folder) -> AsyncIterator[Page[LocalEntry]]:
+        found = await self._run(self._scan, Path(folder.source), folder.inner)
+        yield Page(found.entries, left_out=found.left_out, unreadable=found.names_left_out)
+
+    def hard_link_key(self, entry: LocalEntry) -> Hashable | None:
+        return entry.inode if entry.info.st_nlink > 1 and entry.is_file else None
+
+    async def usage(self) -> Usage:
+        total = Usage()
+        folders = [(Path(self.root), "")]
+        while folders:
+            path, inner = folders.pop()
+            with suppress(GridError):  # the transfer reports it
+                for entry in (await self._run(self._scan, path, inner)).entries:
+                    if entry.is_folder:
+                        folders.append((entry.path, f"{inner}{entry.name}/"))
+                    elif entry.looks.kind != "other":
+                        total.files += 1
+                        total.bytes += entry.looks.size
+        return total
+
+    def _scan(self, path: Path, inner: str) -> Found:
+        if self._named is not None and not inner:
+            return gather(self._named, recursive=self._recursive)
+        return scan(path, inner, follow=self._rules.follow, excludes=self._rules.excludes)
+
+    # As the target
+
+    async def make_root(self, source: Looks) -> bool:
+        root = Path(self.root)
+        is_new = await self._run(self._make_root, root, source)
+        if not self._rules.dry_run:
+            self.file_system = await self._run(try_out, root, new_token(self._runtime))
+        return is_new
+
+    def _make_root(self, root: Path, source: Looks) -> bool:
+        with local_errors(root):
+            if root.is_dir():  # also through a link, because the user named it
+                return False
+        if self._rules.dry_run:
+            return True
+        if self._rules.exact:
+            with local_errors(root):
+                root.parent.mkdir(parents=True, exist_ok=True)
+        is_new = make_folder(root, source.mode)
+        self._folder_attributes.append(Dress(root, source.mode, source.modified_ns))
+        return is_new
+
+    async def list_target(
+        self, folder: Folder, only: Sequence[GridEntry] | None
+    ) -> AsyncIterator[Page[LocalEntry]]:
+        found = await self._run(self._scan, Path(folder.target), folder.inner)
+        self._part_files += found.unfinished
+        yield Page(found.entries)
+
+    def location_of(self, pair: _Pair) -> str:
+        return str(_path(pair))
+
+    async def make_folder(self, pair: _Pair) -> bool:
+        assert pair.source is not None
+        path, source, old = _path(pair), pair.source.looks, pair.target_looks
+        is_new = old is None or old.kind != "folder"
+        is_locked = old is not None and (old.mode or 0) & OWNER_BITS != OWNER_BITS
+        if is_new or is_locked:
+            is_new = await self._run(make_folder, path, source.mode)
+        mode = modified_ns = None
+        if is_new or self._rules.dresses:
+            mode, modified_ns = source.mode, source.modified_ns
+        if old is not None and mode is None and is_locked:
+            mode = old.mode
+        if (mode, modified_ns) != (None, None):
+            self._folder_attributes.append(Dress(path, mode, modified_ns))
+        return is_new
+
+    async def compare(self, pairs: Sequence[_Pair]) -> Sequence[bool | GridError]:
+        files = [(one.target.path, one.source.stat) for one in pairs if one.source and one.target]
+        return await compare_with_local(self._runtime, files)
+
+    async def write(
+        self, pairs: Sequence[_Pair], window: Window, sent: Callable[[_Pair], None]
+    ) -> None:
+        def arrived(pair: _Pair) -> None:
+            if self._first_names and pair.inner in self._first_names:
+                self._linkable[pair.inner] = None
+            sent(pair)
+
+        small: list[tuple[_Pair, SmallFile]] = []
+        for pair in pairs:
+            assert pair.source is not None
+            if (file := self._small_file(pair, pair.source)) is not None:
+                small.append((pair, file))
+            else:
+                work = partial(self._download, pair, pair.source, arrived)
+                await window.add(one_file(work, self._report, pair.source.location))
+        async with Window(SAVES_IN_FLIGHT) as saves:
+            for start in range(0, len(small), MAX_TOGETHER):
+                await saves.add(self._save(small[start : start + MAX_TOGETHER], arrived))
+
+    def _small_file(self, pair: _Pair, source: GridEntry) -> SmallFile | None:
+        """Return the file to save, if all of its data came with the listing."""
+        content = source.content
+        if content is None or content.stat.kind != "file" or content.given is None:
+            return None
+        like = Like(content.stat.mode, content.stat.dated_ns, is_twin=True)
+        token = new_token(self._runtime)
+        return SmallFile(_path(pair), content.given, self._rules.overwrite, token, like)
+
+    async def _save(
+        self, files: Sequence[tuple[_Pair, SmallFile]], arrived: Callable[[_Pair], None]
+    ) -> None:
+        async with self._saving:
+            outcomes = await self._run(write_small, [file for _, file in files])
+        for (pair, file), outcome in zip(files, outcomes, strict=True):
+            if isinstance(outcome, GridError):
+                self._report.failed(outcome)
+            else:
+                self._report.moved(len(file.data))
+                arrived(pair)
+            self._report.ended()
+
+    async def _download(
+        self, pair: _Pair, source: GridEntry, arrived: Callable[[_Pair], None]
+    ) -> None:
+        stat, overwrite = source.stat, self._rules.overwrite
+        if stat.kind == "link":
+            token = new_token(self._runtime)
+            link = partial(
+                make_link, modified_ns=stat.modified_ns, token=token, overwrite=overwrite
+            )
+            await self._run(link, _path(pair), stat.target)
+        else:
+            await to_path(
+                self._saves,
+                await source.open(),
+                _path(pair),
+                overwrite=overwrite,
+                is_twin=True,
+                moved=self._report.moved,
+                kept=self._report.kept,
+            )
+        arrived(pair)
+
+    async def set_attributes(self, pair: _Pair) -> None:
+        looks = pair.source_looks
+        assert looks is not None
+        await self._apply([Dress(_path(pair), looks.mode, looks.modified_ns)])
+
+    async def remove(self, pair: _Pair) -> None:
+        await self._run(remove, _path(pair), pair.inner, self._rules.excludes)
+
+    def plan_hard_links(self, groups: Sequence[Sequence[_Pair]]) -> None:
+        self._first_names = {group[0].inner for group in groups}
+
+    def note_unchanged(self, pair: _Pair) -> None:
+        if self._first_names and pair.target is not None and pair.inner in self._first_names:
+            self._linkable[pair.inner] = pair.target.inode
+
+    async def link(self, pair: _Pair, first: _Pair) -> Linked:
+        if first.inner not in self._linkable:
+            return Linked.IMPOSSIBLE
+        if pair.target is not None:
+            if pair.target.inode == self._linkable[first.inner]:
+                return Linked.ALREADY
+            if not self._rules.overwrite:
+                return Linked.IMPOSSIBLE
+            await self.back_up(pair)
+        link = partial(make_twin, token=new_token(self._runtime), overwrite=self._rules.overwrite)
+        return Linked.NOW if await self._run(link, _path(pair), _path(first)) else Linked.IMPOSSIBLE
+
+    async def finish(self, *, has_failures: bool) -> None:
+        """Remove abandoned part files, then set the folders' attributes, the innermost first.
+
+        Part files stay after a failure, because the next run may resume them.
+        """
+        if not has_failures:
+            for path in self._part_files:
+                await self._run(remove_if_left, path)
+        await self._apply(self._folder_attributes[::-1])
+
+    async def _apply(self, attributes: Sequence[Dress]) -> None:
+        if attributes:
+            for error in await self._run(dress, attributes):
+                self._report.failed(error)
+
+
+def _path(pair: _Pair) -> Path:
+    return pair.target.path if pair.target else Path(pair.folder.target, local_name(pair.name))
