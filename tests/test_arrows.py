@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
@@ -10,6 +11,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import filegrid
+from filegrid import client
 
 ROOT = Path(filegrid.__file__).parent
 
@@ -100,7 +102,7 @@ ALLOWED: dict[str, set[str]] = {
         "measure",
         "monitoring",
     },
-    "client/sync": _WORDS | {"client", "disk", "net", "twisted"},
+    "client/sync": _WORDS | {"client", "disk", "net", "runtime", "twisted"},
     "fsspec": {"client", "client_config", "errors"},
     "http": {"errors", "model", "monitoring", "runtime", "trace", "twisted"},
     "monitoring": {"protocol/wire", "trace", "twisted"},
@@ -133,6 +135,14 @@ PURE = (
 
 ACYCLIC = ("simulation",)
 """The packages that are checked for import cycles."""
+
+
+CLIENT_USERS = ("gateway", "mount", "fsspec", "client/sync")
+"""The packages that reach the grid only through `filegrid.client.__all__`."""
+
+SHARED_WITH_SYNC = {"attributes", "comparing", "download", "local", "local_source", "local_target"}
+SHARED_WITH_SYNC |= {"partial", "saving", "sync", "walking"}
+"""Sync may also import these modules of the client, which handle local files and walk folders."""
 
 
 def part_of(file: Path) -> str:
@@ -193,6 +203,37 @@ class Arrows(SynchronousTestCase):
             TopologicalSorter(graph).prepare()
         except CycleError as error:
             self.fail(f"import cycle: {' <- '.join(error.args[1])}")
+
+    def test_closed_client(self) -> None:
+        """The client's users import only its public names, and make no requests of their own."""
+        public = {f"filegrid.client.{name}" for name in client.__all__}
+        found = []
+        for package in CLIENT_USERS:
+            shared = SHARED_WITH_SYNC if package == "client/sync" else set()
+            for file in (ROOT / package).rglob("*.py"):
+                names = [
+                    name
+                    for name in set(imported(file)) - public
+                    if "_pb2" in name
+                    or (name.startswith("filegrid.client.") and name.split(".")[2] not in shared)
+                ]
+                names += re.findall(r"client\.(?:access|context)\b", file.read_text())
+                found += [f"{file.relative_to(ROOT)}: {name}" for name in names]
+        self.assertEqual(found, [])
+
+    def test_client_has_no_cycles(self) -> None:
+        """The client has no import cycle. A public name counts as the module that defines it."""
+        files = {
+            ".".join(file.relative_to(ROOT.parent).with_suffix("").parts): file
+            for file in (ROOT / "client").rglob("*.py")
+        }
+        origin = {f"filegrid.client.{name}": one for name, one in client._MODULE_OF.items()}
+        origin.update({module: module for module in files})
+        graph = {
+            module: {origin.get(name, name.rpartition(".")[0]) for name in imported(file)}
+            for module, file in files.items()
+        }
+        TopologicalSorter(graph).prepare()
 
     def test_pure_parts(self) -> None:
         """The pure parts of the services do not know Twisted's reactor."""
