@@ -19,7 +19,7 @@ from typing import Any
 import filegrid
 from benchmarks.measuring import Watch, latencies_ms, local_grid, pids_of, report
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.measure import rounded, spread
+from filegrid.monitoring.statistics import rounded, spread
 
 SETTLE_SECONDS = 3.0
 WATCH_SECONDS = 5.0

@@ -22,8 +22,8 @@ from pathlib import Path
 
 from blake3 import blake3
 
-from filegrid.disk import RealFile
 from filegrid.model import BLOCK_BYTES
+from filegrid.storage.disk import RealFile
 
 PIECE_BYTES = 256 * 1024
 WRITEBACK_BYTES = 8 * 1024 * 1024

@@ -44,7 +44,7 @@ from benchmarks.sequential import make_source
 from benchmarks.small_files import FILE_BYTES, many
 from filegrid.cli.environment import read_environment, write_environment
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.measure import spread
+from filegrid.monitoring.statistics import spread
 
 IN_FLIGHT = 64
 

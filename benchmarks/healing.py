@@ -36,7 +36,7 @@ from benchmarks.measuring import (
     report,
 )
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.measure import rounded, spread
+from filegrid.monitoring.statistics import rounded, spread
 
 FILES = 8
 VICTIM = "chunk-1"

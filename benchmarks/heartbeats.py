@@ -21,8 +21,8 @@ import filegrid
 from benchmarks.measuring import Watch, report
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.cli.local_home import Shape
-from filegrid.config import load
-from filegrid.measure import rounded
+from filegrid.config.settings import load
+from filegrid.monitoring.statistics import rounded
 
 READY_SECONDS = 120.0
 

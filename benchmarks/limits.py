@@ -31,8 +31,8 @@ from filegrid.client.content import Content
 from filegrid.client.grid import GridClient
 from filegrid.client.tree import Report, upload_folder
 from filegrid.errors import GridError
-from filegrid.measure import Figures
 from filegrid.model import BLOCK_BYTES
+from filegrid.monitoring.statistics import Figures
 
 PARTS = {
     "Python": r"(lib)?python3",

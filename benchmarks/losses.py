@@ -23,7 +23,7 @@ import filegrid
 from benchmarks.measuring import MIB, Watch, is_whole, local_grid, pids_of, report
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.blocking import Grid
-from filegrid.measure import rounded
+from filegrid.monitoring.statistics import rounded
 
 MAX_SECONDS = 180.0
 

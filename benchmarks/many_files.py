@@ -22,12 +22,12 @@ from typing import Any
 
 import psutil
 
-from filegrid.disk import RealDisk
 from filegrid.head.servers.locations import Locations
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Chunk, ChunkId, SessionId, digest_over, unique_id
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
+from filegrid.storage.disk import RealDisk
 
 GROUP = 64
 STEPS = 10

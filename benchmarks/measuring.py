@@ -23,7 +23,7 @@ from typing import Any
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.cli.local_home import Shape
 from filegrid.cli.nodes import readiness
-from filegrid.measure import Figures, percentiles, rounded, spread
+from filegrid.monitoring.statistics import Figures, percentiles, rounded, spread
 
 MIB = 1024 * 1024
 GIB = 1024 * MIB

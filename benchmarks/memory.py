@@ -25,14 +25,14 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Volume
 from filegrid.chunk.volumes import Volumes
-from filegrid.datafolder import NODE_FILE
-from filegrid.disk import RealDisk
 from filegrid.hashing import ChunkHasher
 from filegrid.head.servers.locations import Locations
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Chunk, ChunkId, SessionId, unique_id
 from filegrid.protocol.wire import chunk_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
+from filegrid.storage.data_folder import NODE_FILE
+from filegrid.storage.disk import RealDisk
 
 SERVERS = ("chunk-1", "chunk-2", "chunk-3")
 

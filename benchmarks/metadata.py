@@ -25,7 +25,7 @@ from typing import Any
 import filegrid
 from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, report, told
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.measure import spread
+from filegrid.monitoring.statistics import spread
 
 VERBS = ("create", "stat", "rename", "list", "remove")
 STATS_PER_FILE = 3

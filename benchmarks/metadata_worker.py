@@ -22,8 +22,8 @@ from twisted.internet import reactor  # noqa: E402
 from twisted.internet.defer import Deferred, DeferredList  # noqa: E402
 
 from filegrid.client.grid import GridClient  # noqa: E402
-from filegrid.client_config import load_client  # noqa: E402
-from filegrid.config import load  # noqa: E402
+from filegrid.config.client import load_client  # noqa: E402
+from filegrid.config.settings import load  # noqa: E402
 from filegrid.model import Address  # noqa: E402
 from filegrid.net.credentials import Credentials  # noqa: E402
 from filegrid.net.reactor import make_runtime  # noqa: E402

@@ -43,9 +43,9 @@ from benchmarks.small_files import many
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.content import Content
 from filegrid.client.grid import GridClient
-from filegrid.client_config import load_client
-from filegrid.measure import Figures
+from filegrid.config.client import load_client
 from filegrid.model import BLOCK_BYTES
+from filegrid.monitoring.statistics import Figures
 from filegrid.net.credentials import Credentials
 
 PATH = "/large"

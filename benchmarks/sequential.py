@@ -30,7 +30,7 @@ from benchmarks.measuring import (
     told,
 )
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.measure import spread
+from filegrid.monitoring.statistics import spread
 
 SETTLE_SECONDS = 1.0
 """Between two pieces of work: what the disk still does of one shall not slow the next."""

@@ -37,7 +37,7 @@ from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, 
 from benchmarks.steps import Walk, steps
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.grid import GridClient
-from filegrid.measure import spread
+from filegrid.monitoring.statistics import spread
 
 FILE_BYTES = 4096
 REPLICAS = 3

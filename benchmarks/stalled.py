@@ -22,8 +22,8 @@ from pathlib import Path
 from benchmarks.measuring import MIB, latencies_ms, pids_of, report, spreads, told
 from benchmarks.random_reads import PATH, large_file
 from filegrid.client.grid import GridClient
-from filegrid.measure import Figures
 from filegrid.model import BLOCK_BYTES
+from filegrid.monitoring.statistics import Figures
 
 SETTLE_SECONDS = 30.0
 """After a stall: the server is trusted again by its head, and avoided by no client."""

@@ -24,11 +24,11 @@ from twisted.internet.defer import Deferred
 import filegrid
 from benchmarks.measuring import Watch, local_grid, pids_of, report, spreads, told
 from benchmarks.random_reads import without_short_circuit
+from filegrid.auth.tickets import SECRET_BYTES, Keys
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.grid import GridClient
-from filegrid.measure import rounded
 from filegrid.model import BLOCK_BYTES
-from filegrid.tickets import SECRET_BYTES, Keys
+from filegrid.monitoring.statistics import rounded
 
 LARGE_BYTES = 32 * 1024 * 1024
 SMALL_BYTES = 4096

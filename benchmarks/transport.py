@@ -35,8 +35,8 @@ from zope.interface import implementer
 
 from benchmarks.floor import Paper
 from benchmarks.measuring import GIB, MIB, report, told
-from filegrid.measure import spread
 from filegrid.model import Address, Role
+from filegrid.monitoring.statistics import spread
 from filegrid.net.authority import Authority
 from filegrid.net.credentials import Credentials
 from filegrid.net.reactor import make_runtime

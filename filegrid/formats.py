@@ -65,17 +65,17 @@ VERIFIED = Format(
 )
 VOTE = Format(
     what="the stored vote of a head or health node",
-    drawn_in="filegrid.ballot",
+    drawn_in="filegrid.storage.ballot_file",
     releases={1: _FIRST},
 )
 BACKUP = Format(
     what="a backup of the metadata, around a head's state",
-    drawn_in="filegrid.backup",
+    drawn_in="filegrid.storage.backup_file",
     releases={1: _FIRST},
 )
 NODE = Format(
     what="the file `node` in a node's data folder",
-    drawn_in="filegrid.datafolder",
+    drawn_in="filegrid.storage.data_folder",
     releases={1: _FIRST},
 )
 HOME = Format(

@@ -17,10 +17,10 @@ from typing import Protocol, TypeAlias, TypeVar
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IProtocol, IPushProducer, IReactorTime
 
-from filegrid.known_heads import KnownHeads
+from filegrid.auth.revocations import Revocations
+from filegrid.config.known_heads import KnownHeads
 from filegrid.model import Address, Identity
 from filegrid.monitoring.tracer import Tracer
-from filegrid.revocations import Revocations
 
 T = TypeVar("T")
 

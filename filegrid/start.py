@@ -29,11 +29,11 @@ from twisted.python.components import Componentized
 from twisted.python.reflect import namedAny
 from twisted.python.usage import UsageError
 
-from filegrid import service_log
-from filegrid.descriptors import raise_limit
 from filegrid.errors import GridError, Unavailable, one_line
 from filegrid.model import Address
-from filegrid.requirements import check_system
+from filegrid.service import log_format
+from filegrid.service.requirements import check_system
+from filegrid.storage.descriptors import raise_limit
 
 _log = Logger()
 
@@ -131,7 +131,7 @@ class _Guarded(MultiService):
         twistd = self._options.parent or _told_to_twistd()
         if isinstance(parent, Componentized) and twistd is not None:
             as_json = settings.log.format == "json"
-            log = service_log.observer(twistd, settings.node.name, as_json=as_json)
+            log = log_format.observer(twistd, settings.node.name, as_json=as_json)
             if log is not None:
                 parent.setComponent(ILogObserver, log)
 

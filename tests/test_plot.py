@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 from twisted.trial.unittest import SynchronousTestCase
 
 from benchmarks.plot import grouped, picture, spreads
-from filegrid.measure import spread
+from filegrid.monitoring.statistics import spread
 
 _SVG = "{http://www.w3.org/2000/svg}"
 

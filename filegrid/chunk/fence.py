@@ -23,12 +23,12 @@ from contextlib import closing
 
 from blake3 import blake3
 
-from filegrid.datafolder import NODE_FILE
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.errors import IntegrityError, StaleEpoch, UnsupportedVersion
 from filegrid.formats import FENCE
 from filegrid.model import Epoch
 from filegrid.runtime import Disk
+from filegrid.storage.data_folder import NODE_FILE
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 _FORMAT_VERSION = FENCE.newest
 _MAGIC = b"FGfence\n"

@@ -3,7 +3,7 @@
 ====================  ==================  ====================================================
 offset                bytes               what
 ====================  ==================  ====================================================
-0                     8192                a page (:mod:`filegrid.page`) of ``FGchunk`` and a line
+0                     8192                a page (:mod:`filegrid.storage.header`) of ``FGchunk`` and a line
                                           feed, with ``filegrid.wire.ChunkHeader``
 8192                  length of chunk     the chunk's bytes
 after them, aligned   32 for each block   the digests of its 64 KiB blocks
@@ -14,11 +14,11 @@ The digests begin at the next multiple of 4096.
 
 from __future__ import annotations
 
-from filegrid import page
 from filegrid.errors import IntegrityError, InvalidRequest
 from filegrid.formats import CHUNK
 from filegrid.model import CHUNK_ID_BYTES, DIGEST_BYTES, blocks_in
 from filegrid.protocol.wire import chunk_pb2 as wire
+from filegrid.storage import header as page
 
 FORMAT_VERSION = CHUNK.newest
 

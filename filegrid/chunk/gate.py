@@ -1,8 +1,8 @@
 """The gate: lets clients read and write chunks here, where the grid has grants only with a ticket.
 
-:mod:`filegrid.tickets` says what tickets are. What they are checked with comes with the heartbeats
+:mod:`filegrid.auth.tickets` says what tickets are. What they are checked with comes with the heartbeats
 of the leading head, and is kept in a file, so that a server that starts where no head is there
-opens to nobody: a page (:mod:`filegrid.page`) of ``FGticket`` with ``TicketKeys`` of
+opens to nobody: a page (:mod:`filegrid.storage.header`) of ``FGticket`` with ``TicketKeys`` of
 ``values.proto``.
 """
 
@@ -14,15 +14,15 @@ from dataclasses import replace
 
 from twisted.logger import Logger
 
-from filegrid import page
-from filegrid.datafolder import NODE_FILE
-from filegrid.disk import grid_errors, read_file, replace_file
+from filegrid.auth.tickets import Keys, session_part
 from filegrid.errors import GridError
 from filegrid.formats import TICKETS
 from filegrid.model import CHUNK_SERVERS, HEADS, Identity
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 from filegrid.runtime import Disk
-from filegrid.tickets import Keys, session_part
+from filegrid.storage import header
+from filegrid.storage.data_folder import NODE_FILE
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 _FORMAT_VERSION = TICKETS.newest
 _MAGIC = b"FGticket"
@@ -136,11 +136,11 @@ class Gate:
 
 def _encode(keys: Keys) -> bytes:
     body = keys.to_wire().SerializeToString()
-    return page.encode(_MAGIC, _FORMAT_VERSION, body, page.FRONT_BYTES + len(body))
+    return header.encode(_MAGIC, _FORMAT_VERSION, body, header.FRONT_BYTES + len(body))
 
 
 def _decode(content: bytes, path: str) -> Keys:
-    body = page.decode(
+    body = header.decode(
         content,
         _MAGIC,
         _FORMAT_VERSION,

@@ -7,8 +7,8 @@ from twisted.application.service import IService
 
 from filegrid.chunk.service import ChunkServer, open_chunk_server
 from filegrid.model import Role
-from filegrid.node import NodeService, Opening
-from filegrid.options import ServiceOptions
+from filegrid.service.node import NodeService, Opening
+from filegrid.service.options import ServiceOptions
 
 
 class Options(ServiceOptions):

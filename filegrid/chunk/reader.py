@@ -6,12 +6,12 @@ import errno
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
-from filegrid.disk import grid_errors
 from filegrid.errors import IntegrityError
 from filegrid.hashing import BlockVerifier
 from filegrid.model import DIGEST_BYTES, Chunk, blocks_in
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, File, Lending
+from filegrid.storage.disk import grid_errors
 
 _DAMAGE = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)
 """What a disk or its file system says of a file that it cannot read, whatever else it can."""

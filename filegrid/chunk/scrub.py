@@ -18,14 +18,14 @@ from twisted.logger import Logger
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
 from filegrid.chunk.verified import Turn, Verifications, Verified, open_verifications
-from filegrid.client_config import DAY_SECONDS
-from filegrid.disk import grid_errors
+from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import GridError
 from filegrid.model import Chunk, ChunkId
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import head_pb2
 from filegrid.runtime import Runtime
+from filegrid.storage.disk import grid_errors
 
 ROUND = 0.7
 """Of the deadline, for a round without pauses."""

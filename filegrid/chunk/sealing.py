@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from filegrid.chunk.format import HEADER_BYTES, digests_offset, encode_header, file_bytes
-from filegrid.disk import grid_errors
 from filegrid.errors import IntegrityError, InvalidRequest
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Chunk, ChunkId, Digest
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Disk, File
+from filegrid.storage.disk import grid_errors
 
 _WRITEBACK_BYTES = 8 * 1024 * 1024
 """How much is written before the disk is told to begin; much more, and the last sync waits long."""

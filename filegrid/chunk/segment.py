@@ -13,10 +13,10 @@ from twisted.logger import Logger
 
 from filegrid.chunk import record
 from filegrid.chunk.record import Entry, Record, Source
-from filegrid.disk import read_file
 from filegrid.errors import IntegrityError
 from filegrid.hashing import BlockVerifier
 from filegrid.runtime import Disk, File
+from filegrid.storage.disk import read_file
 
 _log = Logger()
 

@@ -20,11 +20,11 @@ from filegrid.chunk import compaction, record, segment
 from filegrid.chunk.compaction import Leaving
 from filegrid.chunk.record import Content, Entry
 from filegrid.chunk.segment import Segment
-from filegrid.disk import grid_errors, whole_or_gone
 from filegrid.errors import GridError, IntegrityError, InternalError, NoSuchChunk
 from filegrid.model import Chunk, ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Disk, File
+from filegrid.storage.disk import grid_errors, whole_or_gone
 
 SEGMENT_BYTES = 64 * 1024 * 1024
 """What a start reads record by record, and what a compaction takes apart, stays short."""

@@ -22,8 +22,7 @@ from filegrid.chunk.store import SMALL_BYTES, Store
 from filegrid.chunk.transfers import Transfers
 from filegrid.chunk.volume import Volume
 from filegrid.chunk.volumes import Volumes
-from filegrid.config import Settings
-from filegrid.datafolder import DataFolder
+from filegrid.config.settings import Settings
 from filegrid.errors import Busy, DiskFailed, GridError, NoSpace, StaleEpoch, to_fault
 from filegrid.model import HEADS, Address, Chunk, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
@@ -42,6 +41,7 @@ from filegrid.protocol.wire import frame_pb2
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 from filegrid.runtime import Listener, Runtime
+from filegrid.storage.data_folder import DataFolder
 
 MAX_PAGE = 4096
 """Chunks in one page of the inventory: some 250 KiB, a few milliseconds of a head's time."""

@@ -25,12 +25,12 @@ from filegrid.chunk.record import Content
 from filegrid.chunk.sealing import ChunkWriter
 from filegrid.chunk.segments import SEGMENT_BYTES, Segments
 from filegrid.chunk.small import SmallWriter, Writer, whole_content
-from filegrid.disk import grid_errors
 from filegrid.errors import GridError, IntegrityError, InvalidRequest, NoSpace, NoSuchChunk
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, CHUNK_ID_BYTES, MAX_CHUNK_BYTES, Chunk, ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Disk, File
+from filegrid.storage.disk import grid_errors
 
 RESERVE_BYTES = 256 * 1024 * 1024
 """Kept free of chunks, so that fences, logs and removals go through on a full disk (R22)."""

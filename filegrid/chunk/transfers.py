@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from filegrid.auth.tickets import session_part
 from filegrid.chunk import small_batch
 from filegrid.chunk.gate import Gate
 from filegrid.chunk.intake import Forward, begin, intake_from
@@ -38,7 +39,6 @@ from filegrid.net.tasks import claimed, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2, head_pb2
 from filegrid.runtime import Bytes, Runtime
-from filegrid.tickets import session_part
 from filegrid.trace import part
 
 PIECE_BYTES = 256 * 1024

@@ -1,6 +1,6 @@
 """One disk of a chunk server: a folder with a store in it, and how it is.
 
-Every disk's folder is a data folder (:mod:`filegrid.datafolder`) of this server, so that an empty
+Every disk's folder is a data folder (:mod:`filegrid.storage.data_folder`) of this server, so that an empty
 folder under a mount point, or somebody else's disk, is a missing disk and never a loss (R20).
 Methods block, and run in threads.
 """
@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from enum import Enum
 
 from filegrid.chunk.store import Store
-from filegrid.datafolder import NODE_FILE, DataFolder
-from filegrid.disk import grid_errors, read_file, try_to_write
 from filegrid.errors import Busy, DiskFailed, GridError
 from filegrid.model import Chunk
 from filegrid.runtime import Disk
+from filegrid.storage.data_folder import NODE_FILE, DataFolder
+from filegrid.storage.disk import grid_errors, read_file, try_to_write
 
 
 class Condition(Enum):

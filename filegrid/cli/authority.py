@@ -29,7 +29,7 @@ def find_authority(home: Path | None, invocation: Invocation) -> Authority | Non
     :raises NoSuchPath: where `home` has none.
     :raises NotPermitted: where it is another grid's.
     """
-    from filegrid.client_config import load_client
+    from filegrid.config.client import load_client
     from filegrid.net.authority import Authority
 
     if home is not None and invocation.grid is None and (home / "operator.toml").exists():

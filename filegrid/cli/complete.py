@@ -247,7 +247,7 @@ def list_grid(grid: str, folder: str, start: str) -> list[str]:
 
 
 def config_file(grid: str | None) -> str:
-    """As `filegrid.client_config.find_client_config`."""
+    """As `filegrid.config.client.find_client_config`."""
     told = grid or os.environ.get("FILEGRID_GRID")
     if not told and os.path.exists("grid.toml"):
         return "grid.toml"
@@ -255,7 +255,7 @@ def config_file(grid: str | None) -> str:
 
 
 def known_heads(config: str, grid_id: str) -> list[str]:
-    """Return the remembered head addresses, which `filegrid.known_heads` writes."""
+    """Return the remembered head addresses, which `filegrid.config.known_heads` writes."""
     folder = os.path.dirname(os.path.realpath(config))
     state = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")
     places = folder, os.path.join(state, "filegrid", "heads", folder.lstrip("/"))

@@ -16,9 +16,9 @@ from filegrid.cli.output import connect
 from filegrid.errors import AlreadyExists
 
 if TYPE_CHECKING:
+    from filegrid.auth.access_keys import Key
     from filegrid.cli.local_grid import LocalGrid
     from filegrid.client.grid import GridClient
-    from filegrid.keys import Key
 
 KEY_NAME = "local"
 """Of the key that `up` makes."""

@@ -110,7 +110,7 @@ def digest(invocation: Invocation, local: Path, chunk_bytes: int | None, as_json
 
 def configured_chunk_bytes(invocation: Invocation) -> int:
     """The grid's, where a configuration is found."""
-    from filegrid.client_config import load_client
+    from filegrid.config.client import load_client
     from filegrid.model import DEFAULT_CHUNK_BYTES
 
     try:

@@ -21,7 +21,7 @@ T = TypeVar("T", str, tuple[str, ...])
 def open_grid(invocation: Invocation | None = None) -> Grid:
     """The grid that the command line means."""
     from filegrid import connect
-    from filegrid.descriptors import raise_limit
+    from filegrid.storage.descriptors import raise_limit
 
     raise_limit()  # large transfers have a connection to each chunk server, and more
     invocation = invocation or Invocation.current()

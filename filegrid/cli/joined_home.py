@@ -29,15 +29,15 @@ from filegrid.cli.output import note
 from filegrid.cli.own_address import find_address, listen_for
 from filegrid.cli.program import twistd
 from filegrid.cli.samples import filled, unit
-from filegrid.config import Settings, check_overrides, load
-from filegrid.datafolder import DataFolder
-from filegrid.disk import RealDisk
+from filegrid.config.schema import Toml, keys, parse_text, write_toml
+from filegrid.config.settings import Settings, check_overrides, load
 from filegrid.errors import AlreadyExists, InvalidRequest
 from filegrid.model import USERS, Address, Identity, Peer, Role
 from filegrid.net.authority import Authority, Certificate, write_whole
 from filegrid.net.certificates import Key, grid_of, key_to_pem, to_pem
 from filegrid.protocol.wire.joining_pb2 import Enrolled
-from filegrid.schema import Toml, keys, parse_text, write_toml
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import RealDisk
 
 CERTIFICATE = "certificate.pem"
 AUTHORITY = "ca.pem"

@@ -15,8 +15,8 @@ import click
 from filegrid.cli.grid import as_json
 from filegrid.cli.nodes import parse_settings
 from filegrid.cli.output import connect, note, print_json, standard_input
+from filegrid.config.schema import write_toml
 from filegrid.errors import NotPermitted
-from filegrid.schema import write_toml
 
 if TYPE_CHECKING:
     from filegrid.cli.joined_home import JoinedHome

@@ -22,8 +22,8 @@ from filegrid.cli.local_home import Home, Shape, check_same, has_home, load_home
 from filegrid.cli.local_make import make_home
 from filegrid.cli.local_ports import check_ports
 from filegrid.cli.program import one_file, twistd
+from filegrid.config.schema import expanded
 from filegrid.errors import DeadlineExceeded, InvalidRequest, Unavailable
-from filegrid.schema import expanded
 
 TWISTD = (
     tuple(twistd())

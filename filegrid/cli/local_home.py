@@ -20,11 +20,11 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
-from filegrid.config import Grid, Settings, check_overrides
-from filegrid.disk import RealDisk, replace_file
+from filegrid.config.schema import Toml, keys, parse_text
+from filegrid.config.settings import Grid, Settings, check_overrides
 from filegrid.errors import InvalidRequest, NoSuchPath, UnsupportedVersion
 from filegrid.formats import HOME
-from filegrid.schema import Toml, keys, parse_text
+from filegrid.storage.disk import RealDisk, replace_file
 
 FORMAT = HOME.newest
 

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 from filegrid.cli.authority import authority_folder, certificate_file
 from filegrid.cli.local_home import Home, Shape, role_of, save_home, settings_of
 from filegrid.cli.local_ports import HOST, free_ports
-from filegrid.config import Settings
+from filegrid.config.schema import Toml, keys, write_toml
+from filegrid.config.settings import Settings
 from filegrid.errors import AlreadyExists
 from filegrid.model import DEFAULT_CHUNK_BYTES, Role
-from filegrid.schema import Toml, keys, write_toml
 
 if TYPE_CHECKING:
     from filegrid.cli.previous_home import PreviousHome

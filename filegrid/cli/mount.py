@@ -135,7 +135,7 @@ def _wait(child: int, told: int) -> None:
 
 
 def _usual_log(place: Path) -> Path:
-    from filegrid.schema import expanded
+    from filegrid.config.schema import expanded
 
     state = expanded(os.environ.get("XDG_STATE_HOME") or "~/.local/state") / "filegrid"
     state.mkdir(parents=True, exist_ok=True)

@@ -55,7 +55,7 @@ class Invocation(SimpleNamespace):
 
     def config_file(self) -> Path:
         """:raises filegrid.errors.NoSuchPath: where no configuration is found."""
-        from filegrid.client_config import find_client_config
+        from filegrid.config.client import find_client_config
 
         return find_client_config(self.grid, os.environ)
 

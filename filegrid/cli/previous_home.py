@@ -20,11 +20,11 @@ from typing import Any
 from filegrid.cli.authority import authority_folder, certificate_file
 from filegrid.cli.local_home import Home, Shape, has_home, load_home
 from filegrid.cli.output import note
-from filegrid.datafolder import NODE_FILE
-from filegrid.disk import RealDisk
+from filegrid.config.schema import expanded, read_toml, write_toml
 from filegrid.errors import InvalidRequest, NoSuchPath, WrongGrid
 from filegrid.model import Role
-from filegrid.schema import expanded, read_toml, write_toml
+from filegrid.storage.data_folder import NODE_FILE
+from filegrid.storage.disk import RealDisk
 
 _LEFT_BEHIND = ("tmp", "quarantine", "lock")
 """Of a chunk server's data: what was never finished, what is damaged, and what only locks."""
@@ -167,7 +167,7 @@ class PreviousHome:
 
     def _leave_disks(self, settings: str) -> list[str]:
         """The further disks of a chunk server, each in a second folder."""
-        from filegrid.config import load
+        from filegrid.config.settings import load
 
         left = []
         for disk in load(self.folder / "etc" / settings, Role.CHUNK.value).node.disks:

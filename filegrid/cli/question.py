@@ -30,8 +30,8 @@ from filegrid.cli.complete import (
     hello,
     settings,
 )
+from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import Blame, GridError, from_fault
-from filegrid.known_heads import KnownHeads
 
 PATIENCE_SECONDS = 1.0
 """A head that leads and has work to do answers within this; the client waits for others."""
@@ -52,7 +52,7 @@ MAX_REPLY_BYTES = 4 * 1024 * 1024
 
 BLOCK_BYTES = 64 * 1024
 MAX_CHUNK_BYTES = 1024**3
-"""As :mod:`filegrid.client_config` has them."""
+"""As :mod:`filegrid.config.client` has them."""
 
 CURRENT_HEADS = 600
 """The field of a call in which a head sends the addresses of the current heads."""
@@ -190,7 +190,7 @@ def _check(config: str) -> None:
     """
     from pathlib import Path
 
-    from filegrid.client_config import load_client
+    from filegrid.config.client import load_client
 
     load_client(Path(config))
 

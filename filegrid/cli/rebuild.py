@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 import click
 
-from filegrid.backup import HEADER_BYTES, STORED_AS
 from filegrid.cli.grid import as_json
 from filegrid.cli.output import print_json, shown
 from filegrid.cli.restore import FirstHead, New, Old, start_advice, tell_of_grants
 from filegrid.cli.surviving_state import newest, revoked, scan
+from filegrid.config.schema import expanded
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
-from filegrid.schema import expanded
+from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 
 if TYPE_CHECKING:
     from filegrid.cli.previous_home import PreviousHome
@@ -110,11 +110,11 @@ def _rebuild(
     previous_home: PreviousHome, home: Path, *, head: str, replication: int, with_backup: bool
 ) -> _Made:
     """Scan what the new home has inherited, and make its first head's data of it."""
-    from filegrid.disk import RealDisk
     from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
     from filegrid.head.recovery.rebuilding import begin_anew, rebuild
     from filegrid.head.recovery.salvage import Salvage
     from filegrid.head.state.schema import open_schema
+    from filegrid.storage.disk import RealDisk
 
     disk, salvage, grid_id = RealDisk(), Salvage(), previous_home.grid_id
     stores = [scan(path, grid_id, salvage) for path in previous_home.chunk_folders(home)]

@@ -12,9 +12,9 @@ from inspect import cleandoc
 import click
 
 from filegrid.cli.commands import cli
-from filegrid.client_config import ClientConfig
-from filegrid.config import Settings
-from filegrid.schema import Key, keys
+from filegrid.config.client import ClientConfig
+from filegrid.config.schema import Key, keys
+from filegrid.config.settings import Settings
 
 _ROLES = ("head", "chunk", "health", "gateway")
 

@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, BinaryIO
 
 import click
 
-from filegrid.backup import HEADER_BYTES, STORED_AS, verify
 from filegrid.cli.listings import local_time
 from filegrid.cli.output import note
 from filegrid.cli.surviving_state import Found, history, newest, revoked, scan, survivors
+from filegrid.config.schema import expanded
 from filegrid.errors import NoSuchPath, NotPermitted, WrongGrid
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
-from filegrid.schema import expanded
+from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS, verify
 
 if TYPE_CHECKING:
     from filegrid.cli.previous_home import PreviousHome
@@ -43,7 +43,7 @@ FIRST_HEAD = "head-1"
 
 
 def _head_name(ctx: click.Context, parameter: click.Parameter, name: str) -> str:
-    from filegrid.config import NAME_ALLOWED, NAME_PATTERN
+    from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN
 
     if not re.fullmatch(NAME_PATTERN, name):
         raise click.BadParameter(f"the name of a head has {NAME_ALLOWED}")
@@ -153,8 +153,8 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
 
 def _begin(folder: Path, backup: Found, previous_home: PreviousHome, home: Path) -> int:
     """Make a head's data of a backup; returns its lineage."""
-    from filegrid.disk import RealDisk
     from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
+    from filegrid.storage.disk import RealDisk
 
     header, read = backup
     disk = RealDisk()

@@ -11,7 +11,7 @@ from pathlib import Path
 import click
 
 from filegrid.cli.program import twistd
-from filegrid.schema import Toml, literal
+from filegrid.config.schema import Toml, literal
 
 _TWISTD = "/opt/filegrid/bin/twistd"
 """Where the sample of a unit believes it to be."""

@@ -11,11 +11,11 @@ from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from filegrid.backup import HEADER_BYTES, verify
 from filegrid.cli.output import note
 from filegrid.errors import GridError, NoSuchChunk, one_line
 from filegrid.model import Chunk
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
+from filegrid.storage.backup_file import HEADER_BYTES, verify
 
 if TYPE_CHECKING:
     from filegrid.chunk.store import Store
@@ -37,7 +37,7 @@ def history(header: BackupHeader) -> tuple[int, int, int]:
 def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
     """Open a chunk server's data, and add what its chunks say to the salvage."""
     from filegrid.chunk.store import Store
-    from filegrid.disk import RealDisk
+    from filegrid.storage.disk import RealDisk
 
     store = Store(RealDisk(), str(folder), grid_id=grid_id)
     for chunk in store.load():
@@ -50,8 +50,8 @@ def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
 
 def revoked(folders: Iterable[Path]) -> list[Revocation]:
     """Whose certificates were revoked, as the chunk servers know whose folders these are."""
-    from filegrid.disk import RealDisk
     from filegrid.net.revoked_list import read_revoked
+    from filegrid.storage.disk import RealDisk
 
     found: list[Revocation] = []
     for folder in folders:
@@ -68,9 +68,9 @@ def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[Found]:
 
     :param scratch: an empty folder, in which copies of their states stay.
     """
-    from filegrid.disk import RealDisk
     from filegrid.head.recovery.lineage import STATE
     from filegrid.head.recovery.survivor import catch_up
+    from filegrid.storage.disk import RealDisk
 
     found: list[tuple[int, Found]] = []
     for state in sorted(nodes.glob(f"*/{STATE}")):

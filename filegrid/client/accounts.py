@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from filegrid.auth.access_keys import Key, make_key
 from filegrid.client.session import Session
-from filegrid.keys import Key, make_key
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 
@@ -90,7 +90,7 @@ class Accounts:
         self, access_key: str, date: str, region: str, service: str = "s3"
     ) -> tuple[str, bytes]:
         """For gateways: the key's name, and what its requests of a day are signed with
-        (:func:`filegrid.keys.signing_key`).
+        (:func:`filegrid.auth.access_keys.signing_key`).
 
         A removed key has none. So keep it for a few seconds at most.
 

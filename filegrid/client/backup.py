@@ -10,13 +10,13 @@ from pathlib import Path
 
 from twisted.internet.defer import Deferred
 
-from filegrid.backup import Verifier
 from filegrid.client.context import Context
 from filegrid.client.download import open_for
 from filegrid.client.local_target import LocalTarget
 from filegrid.errors import GridError, InvalidRequest, VersionConflict
 from filegrid.protocol.wire import backup_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
+from filegrid.storage.backup_file import Verifier
 
 PIECE_BYTES = 256 * 1024
 """More than a head gives in one answer would be asked for in vain."""

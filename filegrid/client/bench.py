@@ -11,8 +11,8 @@ from typing import Any
 
 from filegrid.client.grid import GridClient
 from filegrid.client.window import Window
-from filegrid.measure import percentiles, rounded
 from filegrid.model import BLOCK_BYTES
+from filegrid.monitoring.statistics import percentiles, rounded
 
 MIB = 1024 * 1024
 SMALL_BYTES = 4096

@@ -21,9 +21,9 @@ from filegrid.client.nearness import Nearness
 from filegrid.client.session import GOODBYE_SECONDS, Session
 from filegrid.client.short_circuit import ShortCircuit
 from filegrid.client.tracing import traced
-from filegrid.client_config import find_client_config, load_client
+from filegrid.config.client import find_client_config, load_client
+from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import GridError, InvalidRequest, WrongGrid
-from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity
 from filegrid.net.credentials import Credentials
 from filegrid.net.dial import CONNECT_SECONDS, DataPool

@@ -21,11 +21,11 @@ from filegrid.client.partial import (
     remove_left,
     without_holes,
 )
-from filegrid.disk import pwrite_all, start_writeback, sync_folder
 from filegrid.errors import TO_REPLACE, AlreadyExists, GridError, IsAFolder
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Digest
 from filegrid.runtime import Bytes
+from filegrid.storage.disk import pwrite_all, start_writeback, sync_folder
 
 
 class Like(NamedTuple):

@@ -15,7 +15,7 @@ from fsspec.implementations.local import LocalFileSystem
 from fsspec.utils import isfilelike
 
 from filegrid.client import AnyPath, Grid, GridWriter, text_of
-from filegrid.client_config import find_client_config, load_client
+from filegrid.config.client import find_client_config, load_client
 from filegrid.errors import GridError, IsAFolder
 from filegrid.fsspec import options
 from filegrid.fsspec.connections import connected

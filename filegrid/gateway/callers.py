@@ -12,10 +12,10 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple
 
+from filegrid.auth.access_keys import as_asker, signing_key
 from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.http.messages import HttpError, Request
-from filegrid.keys import as_asker, signing_key
 from filegrid.model import USERS
 
 PROOF_SECONDS = 5.0
@@ -48,7 +48,7 @@ class Callers:
     async def signing_key(
         self, access_key: str, date: str, region: str, service: str = "s3"
     ) -> bytes:
-        """What requests of this day are signed with (:func:`filegrid.keys.signing_key`).
+        """What requests of this day are signed with (:func:`filegrid.auth.access_keys.signing_key`).
 
         :raises NoSuchPath: where there is no such key, or no more.
         """

@@ -12,8 +12,8 @@ from filegrid.http.connection import Connection
 from filegrid.model import Identity, Role
 from filegrid.net.public import PublicCredentials, PublicListener, PublicSide
 from filegrid.net.records import Slabs
-from filegrid.node import NodeService, Opening
-from filegrid.options import ServiceOptions
+from filegrid.service.node import NodeService, Opening
+from filegrid.service.options import ServiceOptions
 
 
 class Options(ServiceOptions):

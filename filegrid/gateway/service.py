@@ -60,7 +60,7 @@ OpenDoor = Callable[[Callable[[str, Identity | None], Connection]], Door]
 
 
 class Gateway:
-    """:class:`filegrid.node.Node`.
+    """:class:`filegrid.service.node.Node`.
 
     :param client: with a gateway's certificate; closed when the gateway stops.
     :param hosts: the host names in that certificate.

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from filegrid.auth.access_keys import as_link
 from filegrid.client import GridClient, Share
 from filegrid.errors import (
     AlreadyExists,
@@ -30,7 +31,6 @@ from filegrid.gateway.files import is_folder_cached, path_of, send_archive, send
 from filegrid.gateway.page import shared
 from filegrid.http.messages import Answer, HttpError, Request, from_header
 from filegrid.http.statuses import status_of
-from filegrid.keys import as_link
 from filegrid.model import UPLOADS, join_path, split_path
 
 _STEM_BYTES = 230

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
+from filegrid.auth.revocations import Revocations
 from filegrid.errors import InvalidRequest, from_fault
 from filegrid.head.asking import asker_of
 from filegrid.head.state.view import View
@@ -12,7 +13,6 @@ from filegrid.net.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.frame_pb2 import Done
-from filegrid.revocations import Revocations
 
 
 class Access:

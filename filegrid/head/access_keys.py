@@ -7,17 +7,17 @@ from datetime import date, datetime, timedelta, timezone
 
 from twisted.logger import Logger
 
+from filegrid.auth.access_keys import holder_of, signing_key, token_of
+from filegrid.auth.revocations import Revocations
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.head.state.access_keys import hour_of
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
-from filegrid.keys import holder_of, signing_key, token_of
 from filegrid.model import GATEWAYS, Role
 from filegrid.net.calls import Caller, answers
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
-from filegrid.revocations import Revocations
 from filegrid.runtime import Runtime
 
 OWN_REQUESTS = frozenset(

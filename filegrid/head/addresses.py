@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.errors import InvalidRequest
 from filegrid.head.log.headlog import HeadLog
 from filegrid.head.servers.roster import Roster

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.log.damage import Guard
 from filegrid.head.log.headlog import HeadLog

@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from contextlib import closing, suppress
 
-from filegrid.disk import whole_or_gone
 from filegrid.net.tasks import Tasks
 from filegrid.runtime import Disk, Runtime
+from filegrid.storage.disk import whole_or_gone
 
 RESERVE_BYTES = 64 * 1024 * 1024
 """Left for removals, which are logged too, and for the log until it is cut: below this nothing new

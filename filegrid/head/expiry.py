@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.logger import Logger
 
-from filegrid.config import Grid
+from filegrid.config.settings import Grid
 from filegrid.errors import GridError
 from filegrid.head.healing.collector import Collector
 from filegrid.head.log.ledger import Ledger

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from filegrid.config import NAME_ALLOWED, NAME_PATTERN, Settings, shared
+from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN, Settings, shared
 from filegrid.errors import InvalidRequest, NotPermitted, WrongGrid, from_fault
 from filegrid.head.asking import asker_of
 from filegrid.head.state.joining import Expected, unknown

@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import closing, suppress
 
-from filegrid.ballot import BallotFile
-from filegrid.config import Settings
-from filegrid.datafolder import BEGIN_ANEW, DataFolder
-from filegrid.disk import read_settled
+from filegrid.config.settings import Settings
 from filegrid.errors import GridError, IntegrityError, InvalidRequest
 from filegrid.head.addresses import other_heads
 from filegrid.head.disk_space import give_back
@@ -23,6 +20,9 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.model import Identity
 from filegrid.net.known_heads import remembered_heads
 from filegrid.runtime import Disk, Runtime
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
+from filegrid.storage.disk import read_settled
 
 MAX_WAL_BYTES = 128 * 1024 * 1024
 """Of SQLite's own log, to be saved from memory, which has it three times meanwhile. As a rule it

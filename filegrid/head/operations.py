@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 
 from google.protobuf.message import Message
 
-from filegrid.config import NAME_ALLOWED, NAME_PATTERN
+from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN
 from filegrid.errors import InvalidRequest, from_fault
 from filegrid.head.asking import asker_of
 from filegrid.head.healing.healing import Healing

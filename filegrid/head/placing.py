@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from filegrid.config import Grid
+from filegrid.auth.tickets import session_part
+from filegrid.config.settings import Grid
 from filegrid.errors import GridError, NoSpace, Unavailable
 from filegrid.head.asking import asker_of, need_session
 from filegrid.head.healing.collector import Collector
@@ -16,7 +17,6 @@ from filegrid.model import CLIENTS, Right, SessionId, unique_id
 from filegrid.net.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.runtime import Runtime
-from filegrid.tickets import session_part
 
 MAX_ALLOCATED = 64
 """Chunks placed in one call: what is placed much ahead is placed on old news."""

@@ -7,9 +7,9 @@ from twisted.application.service import IService
 from filegrid.head.opening import open_head
 from filegrid.head.service import Head
 from filegrid.model import Role
-from filegrid.node import NodeService, Opening
-from filegrid.options import ServiceOptions
-from filegrid.requirements import check_sqlite
+from filegrid.service.node import NodeService, Opening
+from filegrid.service.options import ServiceOptions
+from filegrid.service.requirements import check_sqlite
 
 
 class Options(ServiceOptions):

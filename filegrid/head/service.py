@@ -8,9 +8,7 @@ from functools import partial
 from google.protobuf.message import Message
 from twisted.logger import Logger
 
-from filegrid.ballot import BallotFile
-from filegrid.config import Settings
-from filegrid.datafolder import DataFolder
+from filegrid.config.settings import Settings
 from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
@@ -53,6 +51,8 @@ from filegrid.protocol.wire.head_pb2 import GetStatus
 from filegrid.protocol.wire.health_pb2 import Event, Events, GetEvents
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Listener, Runtime
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.data_folder import DataFolder
 
 RUN_BYTES = 8
 

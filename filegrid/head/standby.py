@@ -7,8 +7,7 @@ from collections.abc import Callable
 from google.protobuf.message import Message
 from twisted.logger import Logger
 
-from filegrid.config import Settings
-from filegrid.datafolder import DataFolder
+from filegrid.config.settings import Settings
 from filegrid.election.events import Claim
 from filegrid.election.preference import Preference, losses
 from filegrid.errors import GridError, NotLeader
@@ -26,6 +25,7 @@ from filegrid.net.tasks import shielded
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Runtime
+from filegrid.storage.data_folder import DataFolder
 
 FORWARD_SECONDS = 5.0
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.healing.healing import Healing
 from filegrid.head.log.upgrade import Upgrade

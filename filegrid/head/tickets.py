@@ -1,6 +1,6 @@
 """The tickets that a leading head hands out, and what chunk servers check them with.
 
-:mod:`filegrid.tickets` says what they are.
+:mod:`filegrid.auth.tickets` says what they are.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.logger import Logger
 
+from filegrid.auth.tickets import SECRET_BYTES, Keys
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.state.tickets import TO_END
 from filegrid.head.state.view import View
@@ -17,7 +18,6 @@ from filegrid.levels import RELEASES, Level, known_by, release_of
 from filegrid.net.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
-from filegrid.tickets import SECRET_BYTES, Keys
 
 SECRET_PERIODS = 256
 """Each secret is used for so many, some 21 hours by default, and told to chunk servers as long

@@ -9,7 +9,7 @@ from itertools import chain
 
 from google.protobuf.message import Message
 
-from filegrid.config import Grid
+from filegrid.config.settings import Grid
 from filegrid.errors import Busy, GridError, InvalidRequest, from_fault, to_fault
 from filegrid.head.asking import asker_of, need_session
 from filegrid.head.fitting import cut

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from google.protobuf import json_format
 from twisted.logger import Logger
 
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Disk
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 _log = Logger()
 

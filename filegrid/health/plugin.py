@@ -6,8 +6,8 @@ from twisted.application.service import IService
 
 from filegrid.health.service import HealthNode, open_health_node
 from filegrid.model import Role
-from filegrid.node import NodeService, Opening
-from filegrid.options import ServiceOptions
+from filegrid.service.node import NodeService, Opening
+from filegrid.service.options import ServiceOptions
 
 
 class Options(ServiceOptions):

@@ -13,9 +13,7 @@ from google.protobuf.message import Message
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from filegrid.ballot import BallotFile
-from filegrid.config import Settings
-from filegrid.datafolder import DataFolder
+from filegrid.config.settings import Settings
 from filegrid.election.chronicle import Chronicle
 from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot, LogPosition
@@ -42,6 +40,8 @@ from filegrid.protocol.wire import health_pb2 as wire
 from filegrid.protocol.wire.election_pb2 import ElectionMessage
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Listener, Runtime
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.data_folder import DataFolder
 
 STANDS_SECONDS = 3.0
 """For so long the heads are asked to act on a verdict: by then another one leads."""

@@ -24,7 +24,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from filegrid.disk import sync_folder
+from filegrid.auth.revocations import VALID_BEFORE_SECONDS
+from filegrid.config.text_file import unmarked
 from filegrid.errors import AlreadyExists, DiskFailed, InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.net.certificates import (
@@ -41,8 +42,7 @@ from filegrid.net.certificates import (
     to_pem,
 )
 from filegrid.net.delegate import Delegate
-from filegrid.revocations import VALID_BEFORE_SECONDS
-from filegrid.text_file import unmarked
+from filegrid.storage.disk import sync_folder
 
 __all__ = ["Authority", "Certificate", "Issued", "State", "identity_of"]
 

@@ -13,7 +13,6 @@ from google.protobuf.message import Message
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from filegrid.ballot import BallotFile
 from filegrid.election.bully import Bully
 from filegrid.election.codec import from_wire, to_wire
 from filegrid.election.events import (
@@ -42,6 +41,7 @@ from filegrid.net.dial import Dialler, Diallers
 from filegrid.net.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
 from filegrid.runtime import Runtime
+from filegrid.storage.ballot_file import BallotFile
 
 ROOM_SECONDS = 1.0
 """After which a vote is written again for which the disk had no room."""

@@ -16,10 +16,10 @@ from OpenSSL import SSL
 from OpenSSL.crypto import X509
 from twisted.logger import Logger
 
+from filegrid.config.text_file import unmarked
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.model import Identity
 from filegrid.net.certificates import Key, grid_of, hosts_of, identity_of, is_chain
-from filegrid.text_file import unmarked
 
 LOOK_SECONDS = 1.0
 """Files are looked at for changes once in this time at most, however many connections are made."""

@@ -6,10 +6,10 @@ import math
 
 from twisted.logger import Logger
 
-from filegrid.descriptors import check_room
 from filegrid.errors import Busy, GridError, NotPermitted
 from filegrid.net.link import Link
 from filegrid.runtime import Runtime
+from filegrid.storage.descriptors import check_room
 
 TOLD_SECONDS = 60.0
 """Between two lines of the log about it: they come again and again."""

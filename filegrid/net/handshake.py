@@ -18,13 +18,13 @@ from twisted.internet.protocol import Factory, connectionDone
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from filegrid.descriptors import check_room, most_open
 from filegrid.errors import Busy, GridError, NotPermitted, Unavailable
 from filegrid.model import Address, Identity, Role
 from filegrid.net.certificates import identity_of
 from filegrid.net.credentials import Credentials
 from filegrid.net.records import Slabs
 from filegrid.net.socket_tls import TlsTransport
+from filegrid.storage.descriptors import check_room, most_open
 
 Build = Callable[[Identity], IProtocol]
 """Makes the application's protocol for a peer, or raises a GridError to refuse it."""

@@ -18,9 +18,9 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
 
-from filegrid.disk import RealFile
 from filegrid.errors import Busy
 from filegrid.runtime import File
+from filegrid.storage.disk import RealFile
 
 TOKEN_BYTES = 16
 

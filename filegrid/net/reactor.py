@@ -18,13 +18,13 @@ from twisted.python.failure import Failure
 from twisted.python.threadpool import ThreadPool
 from zope.interface import implementer
 
-from filegrid import descriptors
 from filegrid.errors import Unavailable
 from filegrid.monitoring.work import measured
 from filegrid.net.credentials import Credentials
 from filegrid.net.lending import DescriptorLending
 from filegrid.net.tls import TlsNetwork
 from filegrid.runtime import Runtime, Threads
+from filegrid.storage import descriptors
 
 T = TypeVar("T")
 
@@ -211,7 +211,7 @@ def keep_steady(reactor: ReactorBase) -> None:
 
 def make_runtime(reactor: Any, credentials: Credentials, threads: int = 8) -> Runtime:
     """The world as it is. The threads end with the reactor."""
-    from filegrid.disk import RealDisk
+    from filegrid.storage.disk import RealDisk
 
     if isinstance(reactor, ReactorBase):
         keep_steady(reactor)

@@ -1,22 +1,22 @@
 """The list of revoked certificates at nodes that have no log: learnt from the leading head.
 
 It is kept on disk, for the time after a start in which no head can be asked: the file ``revoked``,
-a page (:mod:`filegrid.page`) of ``FGrevoke`` with a protobuf ``filegrid.wire.RevokedList``.
+a page (:mod:`filegrid.storage.header`) of ``FGrevoke`` with a protobuf ``filegrid.wire.RevokedList``.
 """
 
 from __future__ import annotations
 
 from twisted.logger import Logger
 
-from filegrid import page
-from filegrid.datafolder import NODE_FILE, DataFolder
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.errors import GridError
 from filegrid.formats import REVOKED
 from filegrid.net.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.runtime import Disk, Runtime
+from filegrid.storage import header
+from filegrid.storage.data_folder import NODE_FILE, DataFolder
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 ANSWER_SECONDS = 2.0
 
@@ -65,7 +65,7 @@ class RevokedList:
 
     def _write(self, told: wire.RevokedList) -> None:
         body = told.SerializeToString()
-        content = page.encode(_MAGIC, REVOKED.newest, body, page.FRONT_BYTES + len(body))
+        content = header.encode(_MAGIC, REVOKED.newest, body, header.FRONT_BYTES + len(body))
         with grid_errors(self._path):
             replace_file(self._runtime.disk, self._path, content, beside=NODE_FILE)
 
@@ -82,5 +82,5 @@ def read_revoked(disk: Disk, folder: str) -> list[wire.Revocation]:
             return []
         content = read_file(disk, path)
     kind = "list of revoked certificates"
-    body = page.decode(content, _MAGIC, REVOKED.newest, kind=kind, subject=path)
+    body = header.decode(content, _MAGIC, REVOKED.newest, kind=kind, subject=path)
     return list(wire.RevokedList.FromString(body).revocations)

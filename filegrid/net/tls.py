@@ -22,13 +22,13 @@ from twisted.internet.interfaces import (
     IStreamClientEndpoint,
 )
 
-from filegrid.descriptors import no_descriptor
 from filegrid.errors import Unavailable
 from filegrid.model import Address
 from filegrid.net.credentials import Credentials
 from filegrid.net.handshake import Build, ClientSide, Connections, ServerSide
 from filegrid.net.records import Slabs
 from filegrid.runtime import Listener
+from filegrid.storage.descriptors import no_descriptor
 
 BACKLOG = 512
 """Connections that the kernel holds for us; fewer are lost when all clients of a grid return."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Iterable, Sequence
 
-from filegrid.datafolder import NODE_FILE
 from filegrid.election.quorum import Member
 from filegrid.errors import OutdatedDisk
 from filegrid.head import disk_space
@@ -27,6 +26,7 @@ from filegrid.simulation.stored import (
     where_stored,
 )
 from filegrid.simulation.world import World
+from filegrid.storage.data_folder import NODE_FILE
 
 FULL_BYTES = 260 * 1024 * 1024
 """Of a disk on which hardly more than the reserve fits."""

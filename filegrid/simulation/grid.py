@@ -19,16 +19,16 @@ from twisted.python.failure import Failure
 
 from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.service import ChunkServer, open_chunk_server
-from filegrid.client_config import Tls
-from filegrid.config import Chunk as ChunkSettings
-from filegrid.config import Grid as GridSettings
-from filegrid.config import Node, Settings
+from filegrid.config.client import Tls
+from filegrid.config.known_heads import KnownHeads
+from filegrid.config.settings import Chunk as ChunkSettings
+from filegrid.config.settings import Grid as GridSettings
+from filegrid.config.settings import Node, Settings
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.opening import open_head
 from filegrid.head.service import Head
 from filegrid.health.service import HealthNode, open_health_node
-from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Chunk, Identity, Peer, Role
 from filegrid.monitoring.tracer import Tracer
 from filegrid.runtime import Runtime
@@ -274,7 +274,7 @@ class SimulatedGrid:
 
     :param log_sizes: of heads; :param segment_bytes: of chunk servers.
     :param sections: of the settings, by name, where they differ from the defaults.
-    :param settings: of :class:`filegrid.config.Grid`, by name.
+    :param settings: of :class:`filegrid.config.settings.Grid`, by name.
     :ivar work_seconds: what a piece of blocking work takes; change it at any time.
     :ivar most_open: descriptors of each process that starts from now on.
     :ivar made: how many machines of each role there ever were.

@@ -16,8 +16,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
 
-from filegrid.disk import copy_without
 from filegrid.simulation.room import room
+from filegrid.storage.disk import copy_without
 
 SECTOR_BYTES = 512
 """What a disk writes whole or not at all; and the least that a system writes of what it has in

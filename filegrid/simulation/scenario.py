@@ -7,8 +7,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from filegrid.config import Chunk as ChunkTiming
-from filegrid.config import Election, Health, Repair
+from filegrid.config.settings import Chunk as ChunkTiming
+from filegrid.config.settings import Election, Health, Repair
 
 FAULTS = (
     *("kill-head", "crash-head", "pause-head", "isolate-head", "part-heads", "deafen-head"),

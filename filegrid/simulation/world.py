@@ -14,7 +14,7 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from filegrid.chunk.segments import SEGMENT_BYTES
-from filegrid.config import Balance
+from filegrid.config.settings import Balance
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head

@@ -11,10 +11,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk import fence as fence_module
 from filegrid.chunk.fence import Fence
-from filegrid.disk import read_file, replace_file
 from filegrid.errors import DiskFailed, IntegrityError, StaleEpoch, UnsupportedVersion
 from filegrid.model import Epoch
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import read_file, replace_file
 
 
 class FenceTests(SynchronousTestCase):

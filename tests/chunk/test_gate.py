@@ -8,14 +8,14 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.auth.tickets import Keys
 from filegrid.chunk import gate as gate_module
 from filegrid.chunk.gate import Gate
-from filegrid.disk import read_file
 from filegrid.errors import DiskFailed, IntegrityError, TicketRefused, UnsupportedVersion
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 from filegrid.simulation.disk import SimulatedDisk
-from filegrid.tickets import Keys
+from filegrid.storage.disk import read_file
 
 CHUNK = bytes(16)
 KEYS = Keys(period=5, newest=1, secrets=(bytes(32),))

@@ -19,14 +19,14 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
 from filegrid.chunk.scrub import BUSY_TRANSFERS, LATE, MAX_HURRY, ROUND, Scrub, pace
 from filegrid.chunk.verified import Verifications, open_verifications
-from filegrid.client_config import DAY_SECONDS
-from filegrid.disk import RealDisk
+from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import DiskFailed, GridError
 from filegrid.model import Chunk
 from filegrid.runtime import Runtime
 from filegrid.simulation.clock import SimulatedClock
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.grid import SimulatedGrid
+from filegrid.storage.disk import RealDisk
 from tests.chunk.test_inventory import chunk
 
 MIB = 1024 * 1024

@@ -18,7 +18,6 @@ from filegrid.chunk import record
 from filegrid.chunk.record import HEADER_BYTES
 from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.store import Store
-from filegrid.disk import RealDisk, RealFile
 from filegrid.errors import (
     DiskFailed,
     GridError,
@@ -32,6 +31,7 @@ from filegrid.hashing import ChunkHasher
 from filegrid.model import BLOCK_BYTES, Chunk, Digest
 from filegrid.runtime import Bytes, Disk
 from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
+from filegrid.storage.disk import RealDisk, RealFile
 from tests.chunk.contract import FOLDER, ORIGIN, StoreContract, chunk_id, content, put
 
 FIRST = f"{FOLDER}/segments/0000000000000001"

@@ -11,7 +11,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.format import HEADER_BYTES, digests_offset, file_bytes
 from filegrid.chunk.store import Store
-from filegrid.disk import RealDisk
 from filegrid.errors import (
     DiskFailed,
     GridError,
@@ -20,6 +19,7 @@ from filegrid.errors import (
     NoSpace,
 )
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import RealDisk
 from tests.chunk.contract import FOLDER, NONE_SMALL, ORIGIN, StoreContract, chunk_id, content, put
 
 

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from filegrid.cli import joining
 from filegrid.cli.joined_home import JoinedHome, create
 from filegrid.cli.own_address import listen_for
-from filegrid.client_config import load_client
-from filegrid.config import Settings, load
+from filegrid.config.client import load_client
+from filegrid.config.settings import Settings, load
 from filegrid.errors import AlreadyExists, InvalidRequest, NotPermitted
 from filegrid.model import Address, Identity, Role
 from filegrid.net.authority import Authority

@@ -11,8 +11,8 @@ from filegrid.cli.local_gateways import keep_gateways
 from filegrid.cli.local_grid import LocalGrid
 from filegrid.cli.local_home import Home, Shape, check_same, load_home, save_home
 from filegrid.cli.local_make import make_home
-from filegrid.client_config import load_client
-from filegrid.config import load
+from filegrid.config.client import load_client
+from filegrid.config.settings import load
 from filegrid.errors import (
     AlreadyExists,
     InvalidRequest,

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.cli.previous_home import PreviousHome
 from filegrid.cli.surviving_state import history
-from filegrid.config import load
+from filegrid.config.settings import load
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 
 

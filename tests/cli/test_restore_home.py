@@ -13,12 +13,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.cli.commands import cli
 from filegrid.cli.local_grid import LocalGrid, Shape
 from filegrid.cli.local_home import load_home
-from filegrid.client_config import load_client
-from filegrid.config import load
-from filegrid.datafolder import DataFolder
-from filegrid.disk import RealDisk
+from filegrid.config.client import load_client
+from filegrid.config.settings import load
 from filegrid.model import Identity, Role
 from filegrid.net.credentials import Credentials
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import RealDisk
 
 
 class RestoredHome(SynchronousTestCase):

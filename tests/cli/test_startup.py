@@ -10,9 +10,10 @@ from google.protobuf.message import Message
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid import client_config, errors, model
+from filegrid import errors, model
 from filegrid.cli import question
 from filegrid.cli.glance import MORE, NODE, STAT
+from filegrid.config import client
 from filegrid.errors import GridError
 from filegrid.protocol.frames import MAX_CONTROL_BYTES
 from filegrid.protocol.wire.frame_pb2 import Call, Reply
@@ -31,7 +32,7 @@ print(*sys.modules.keys() - needed)
 
 HEAVY = (
     *("blake3", "cryptography", "dataclasses", "google.protobuf", "json", "pathlib", "twisted"),
-    *("click", "filegrid.client", "filegrid.model", "filegrid.schema"),
+    *("click", "filegrid.client", "filegrid.model", "filegrid.config.schema"),
 )
 """Each takes milliseconds to load; Python itself and ssl are most of what is left."""
 
@@ -62,7 +63,7 @@ class Copies(SynchronousTestCase):
         """Fields and limits of the protocol."""
         self.assertEqual((STAT, NODE), (Call.STAT_FIELD_NUMBER, Reply.NODE_FIELD_NUMBER))
         self.assertEqual(question.BLOCK_BYTES, model.BLOCK_BYTES)
-        self.assertEqual(question.MAX_CHUNK_BYTES, client_config.MAX_CHUNK_BYTES)
+        self.assertEqual(question.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
         self.assertEqual(
             (MORE, question.MAX_REPLY_BYTES), (Listing.MORE_FIELD_NUMBER, MAX_CONTROL_BYTES)
         )

@@ -8,9 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.backup import HEADER_BYTES
 from filegrid.cli.surviving_state import history, survivors
-from filegrid.disk import RealDisk
 from filegrid.head.log.journal import Journal
 from filegrid.head.log.logged import Logged
 from filegrid.head.recovery.lineage import LOG, STATE
@@ -18,6 +16,8 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.levels import LATEST
 from filegrid.model import digest_of, digest_over
 from filegrid.protocol.wire import journal_pb2 as journal
+from filegrid.storage.backup_file import HEADER_BYTES
+from filegrid.storage.disk import RealDisk
 from tests.head.entries import Driver, publication
 
 

@@ -19,8 +19,6 @@ from pathlib import Path
 from unittest.mock import patch
 
 from filegrid.chunk.store import Store
-from filegrid.datafolder import DataFolder
-from filegrid.disk import RealDisk, RealFile, replace_file
 from filegrid.errors import DiskFailed, NoSpace
 from filegrid.head.log.damage import look_for_damage
 from filegrid.head.log.journal import Journal
@@ -29,6 +27,8 @@ from filegrid.head.opening import open_state
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire import journal_pb2
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import RealDisk, RealFile, replace_file
 from tests.chunk.contract import ORIGIN, chunk_id, put
 from tests.head.entries import Driver
 

@@ -12,10 +12,10 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import TestCase
 
-from filegrid.disk import RealDisk, RealFile
 from filegrid.errors import Busy
 from filegrid.net import lending
 from filegrid.net.lending import DescriptorLending
+from filegrid.storage.disk import RealDisk, RealFile
 
 
 class LendingTests(TestCase):

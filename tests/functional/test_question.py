@@ -17,8 +17,9 @@ from filegrid.cli import question
 from filegrid.cli.complete import PATH, field
 from filegrid.cli.glance import NODE, STAT
 from filegrid.cli.question import Questions, Unusual
+from filegrid.config.known_heads import KnownHeads
+from filegrid.config.schema import write_toml
 from filegrid.errors import Busy, NoSuchPath, NotLeader
-from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity, Role
 from filegrid.net.dial import acceptor
 from filegrid.net.tls import TlsNetwork
@@ -26,7 +27,6 @@ from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire.values_pb2 import Node
 from filegrid.runtime import Runtime
-from filegrid.schema import write_toml
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.process import SimulatedThreads
 from tests.client.head import Answering, ScriptedHead, World

@@ -25,7 +25,7 @@ import sys, types
 import filegrid.head, filegrid.chunk
 from twisted.application.service import Service
 from filegrid.errors import WrongGrid, Unavailable
-from filegrid.options import ServiceOptions
+from filegrid.service.options import ServiceOptions
 from filegrid.start import fail_start
 
 class Dummy(Service):

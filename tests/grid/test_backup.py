@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path
 
-from filegrid.backup import HEADER_BYTES, verify
 from filegrid.client import backup
 from filegrid.client.backup import BackedUp
 from filegrid.client.context import Context
@@ -17,6 +16,7 @@ from filegrid.head.recovery import backups
 from filegrid.head.recovery.backups import IDLE_SECONDS, MAX_LENT
 from filegrid.model import Role
 from filegrid.protocol.wire import backup_pb2
+from filegrid.storage.backup_file import HEADER_BYTES, verify
 from tests.grid.case import CHUNK, content
 from tests.grid.heads import HeadsCase
 

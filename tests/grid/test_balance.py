@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.config import Balance
+from filegrid.config.settings import Balance
 from filegrid.head.servers import replica_table
 from filegrid.head.service import Head
 from filegrid.model import Role

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.volume import Condition
-from filegrid.descriptors import RETURN_SECONDS
 from filegrid.errors import DeadlineExceeded
+from filegrid.storage.descriptors import RETURN_SECONDS
 from tests.grid.case import GridCase, content
 
 

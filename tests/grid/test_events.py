@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from filegrid.config import Scrub
+from filegrid.config.settings import Scrub
 from filegrid.head.recovery.lineage import STATE
 from tests.grid.case import CHUNK, GridCase, content
 

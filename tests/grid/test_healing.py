@@ -9,7 +9,7 @@ from itertools import combinations, cycle
 from unittest import mock
 
 from filegrid.chunk import copying, pace
-from filegrid.config import Repair
+from filegrid.config.settings import Repair
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.planning import Copy
 from filegrid.head.servers.redundancy import Redundancy

@@ -18,12 +18,12 @@ from filegrid.net.authority import Authority
 from filegrid.net.certificates import Key, hosts_of, identity_of, is_chain, to_point
 from filegrid.net.dial import dial
 from filegrid.net.invitation import Invitation
-from filegrid.node import Node
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.joining_pb2 import Enrolled, Renew, Renewed
 from filegrid.runtime import Runtime
+from filegrid.service.node import Node
 from tests.grid.heads import HeadsCase
 
 HOUR = 3600.0

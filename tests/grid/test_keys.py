@@ -8,13 +8,13 @@ from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
 
-from filegrid.backup import HEADER_BYTES
+from filegrid.auth.access_keys import Key, signing_key
 from filegrid.client.grid import GridClient
 from filegrid.errors import AlreadyExists, InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.head.state.view import View
-from filegrid.keys import Key, signing_key
 from filegrid.model import Role
 from filegrid.protocol.wire import head_pb2
+from filegrid.storage.backup_file import HEADER_BYTES
 from tests.grid.case import CHUNK, GridCase, content
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from filegrid.client.grid import GridClient
+from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import InvalidRequest
-from filegrid.known_heads import KnownHeads
 from filegrid.model import Role
 from tests.grid.case import CHUNK, content
 from tests.grid.test_restore import RestoreCase

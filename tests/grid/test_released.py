@@ -12,13 +12,13 @@ from typing import cast
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.client.grid import GridClient
-from filegrid.disk import RealDisk
 from filegrid.formats import STATE, STATE_OF_FIRST_LEVEL
 from filegrid.head.recovery.lineage import open_image
 from filegrid.levels import RELEASES, Level
 from filegrid.model import Role
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.grid import SimulatedGrid
+from filegrid.storage.disk import RealDisk
 from tests.released.make import FILES
 
 RELEASED = Path(__file__).parents[1] / "released"

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from filegrid.backup import HEADER_BYTES, verify
 from filegrid.client.grid import GridClient
 from filegrid.client.joining import enroll, invite
 from filegrid.errors import (
@@ -27,6 +26,7 @@ from filegrid.net.revoked_list import read_revoked
 from filegrid.protocol.wire import chunk_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.simulation.grid import Machine
+from filegrid.storage.backup_file import HEADER_BYTES, verify
 from tests.grid.case import CHUNK, content
 from tests.grid.heads import HeadsCase
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from twisted.internet.task import deferLater
 
+from filegrid.auth.revocations import VALID_BEFORE_SECONDS
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.net.dial import dial
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
-from filegrid.revocations import VALID_BEFORE_SECONDS
 from filegrid.simulation.disk import SimulatedDisk
 from tests.grid.case import CHUNK, GridCase, content
 

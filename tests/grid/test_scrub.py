@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.config import Scrub
+from filegrid.config.settings import Scrub
 from tests.grid.case import CHUNK, GridCase, content
 
 

@@ -7,6 +7,7 @@ import tarfile
 from collections.abc import Sequence
 from urllib.parse import quote
 
+from filegrid.auth.tickets import LIFE_PERIODS
 from filegrid.client.grid import GridClient
 from filegrid.client.upload import Upload
 from filegrid.client.watch import Change
@@ -18,7 +19,6 @@ from filegrid.http.statuses import answer_to
 from filegrid.model import UPLOADS, Role
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from filegrid.protocol.wire.values_pb2 import Attributes
-from filegrid.tickets import LIFE_PERIODS
 from tests.grid.case import CHUNK, GridCase, content
 from tests.grid.test_gateway import whole
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.client.check import Checker, Finding, Trouble
-from filegrid.config import Balance
+from filegrid.config.settings import Balance
 from filegrid.head.servers import redundancy
 from filegrid.head.service import Head
 from filegrid.model import Role

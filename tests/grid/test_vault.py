@@ -5,12 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Callable
 
-from filegrid.backup import HEADER_BYTES, STORED_AS
 from filegrid.chunk.store import Store
 from filegrid.cli.surviving_state import newest
 from filegrid.client.check import Checker, Finding
 from filegrid.client.grid import GridClient
-from filegrid.config import Backup
+from filegrid.config.settings import Backup
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
 from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
@@ -20,6 +19,7 @@ from filegrid.model import Role
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.protocol.wire.health_pb2 import Event
+from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 from tests.grid.case import CHUNK, content
 from tests.grid.heads import HeadsCase
 

@@ -7,11 +7,11 @@ import random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.disk import read_file, replace_file
 from filegrid.errors import DiskFailed
 from filegrid.health.chronicle_file import ChronicleFile
 from filegrid.protocol.wire.health_pb2 import Event, Evidence
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import read_file, replace_file
 
 EVENTS = [
     Event(kind=Event.KIND_ELECTION, epoch=4, node="head-1", at_ms=1_700_000_000_000),

@@ -17,6 +17,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from filegrid.auth.revocations import VALID_BEFORE_SECONDS
 from filegrid.cli.authority import authority_folder
 from filegrid.cli.ca import ca
 from filegrid.cli.commands import cli
@@ -24,7 +25,6 @@ from filegrid.errors import AlreadyExists, DiskFailed, InvalidRequest, NoSuchPat
 from filegrid.model import Identity, Role
 from filegrid.net.authority import Authority, State, identity_of
 from filegrid.net.certificates import hosts_of, signed_by
-from filegrid.revocations import VALID_BEFORE_SECONDS
 from tests.net.papers import DAY, GRID_ID, folder
 
 

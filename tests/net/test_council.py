@@ -11,7 +11,6 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from filegrid.ballot import BallotFile
 from filegrid.election.codec import from_wire
 from filegrid.election.events import Received, Tick
 from filegrid.election.lease import Timing
@@ -34,6 +33,7 @@ from filegrid.net.flow import Gate
 from filegrid.net.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.ballot_file import BallotFile
 from tests.head.lanes import SteppedThreads, runtime_of
 
 A, B, C = (Member(name, b"1") for name in ("head-1", "head-2", "head-3"))

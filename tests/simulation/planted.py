@@ -14,8 +14,7 @@ from typing import Any, TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from filegrid import disk
-from filegrid.ballot import BallotFile
+from filegrid.auth.tickets import Keys
 from filegrid.chunk import intake
 from filegrid.chunk.fence import Fence
 from filegrid.chunk.gate import Gate
@@ -31,7 +30,6 @@ from filegrid.client.lookups import OPEN_CHUNKS
 from filegrid.client.pipeline import Pipeline
 from filegrid.client.session import Session
 from filegrid.client.stat import Stat
-from filegrid.datafolder import DataFolder
 from filegrid.election.bully import Bully
 from filegrid.election.messages import Answer
 from filegrid.election.quorum import Member, Membership
@@ -82,7 +80,9 @@ from filegrid.runtime import Disk
 from filegrid.simulation import grid
 from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
 from filegrid.simulation.scenario import Scenario
-from filegrid.tickets import Keys
+from filegrid.storage import disk
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.data_folder import DataFolder
 
 Patch: TypeAlias = Callable[[Any, str, Any], object]
 

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.disk import read_file, replace_file
 from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
 from filegrid.simulation.inode import PAGE_BYTES, SECTOR_BYTES
+from filegrid.storage.disk import read_file, replace_file
 
 
 class CrashTests(SynchronousTestCase):

@@ -19,9 +19,9 @@ from filegrid.client.partial import partial_name
 from filegrid.client.sync.grid_entry import GridEntry
 from filegrid.client.sync.local_folder import LocalEntry, make_folder, make_twin
 from filegrid.client.sync.names import grid_name
-from filegrid.disk import sync_folder
 from filegrid.errors import InvalidRequest
 from filegrid.runtime import Runtime
+from filegrid.storage.disk import sync_folder
 
 
 def _inner(folder: PurePath, target: PurePath) -> str:

@@ -2,7 +2,7 @@
 
 No gateway keeps a session, and each knows those that others began. The cookie says whose it is and
 when it ends, with a MAC over both. The key of the MAC is derived from the secret key, by heads, for
-this purpose and day alone (:mod:`filegrid.keys`). So the cookie opens nothing but the page, its end
+this purpose and day alone (:mod:`filegrid.auth.access_keys`). So the cookie opens nothing but the page, its end
 cannot be put off, and it is worth nothing any more once the key is removed.
 """
 
@@ -12,11 +12,11 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple, Protocol
 
+from filegrid.auth.access_keys import as_asker, signing_key
 from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.gateway.callers import Callers
 from filegrid.http.messages import HttpError, Request
-from filegrid.keys import as_asker, signing_key
 from filegrid.model import USERS
 
 COOKIE = "__Host-filegrid"

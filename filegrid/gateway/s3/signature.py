@@ -77,7 +77,7 @@ class Claim:
         return f"{self.date}/{self.region}/s3/aws4_request"
 
     def prove(self, signing_key: bytes) -> Chain:
-        """:param signing_key: see :func:`filegrid.keys.signing_key`.
+        """:param signing_key: see :func:`filegrid.auth.access_keys.signing_key`.
         :returns: what the signatures of the body's chunks go on from.
         :raises S3Error: where the request was signed with another, or changed since.
         """

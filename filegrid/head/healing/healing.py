@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.head.healing.balance import Balance
 from filegrid.head.healing.collector import Collector
 from filegrid.head.healing.drain import Drain

@@ -15,7 +15,7 @@ from itertools import chain
 
 from twisted.logger import Logger
 
-from filegrid.config import Grid
+from filegrid.config.settings import Grid
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.deposit import Deposit

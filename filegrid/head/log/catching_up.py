@@ -13,8 +13,6 @@ from contextlib import AbstractAsyncContextManager, closing
 from blake3 import blake3
 from twisted.internet.defer import DeferredLock
 
-from filegrid.datafolder import BEGIN_ANEW, DataFolder
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.errors import IntegrityError, NoSpace
 from filegrid.head.log.damage import Guard
 from filegrid.head.log.headlog import HeadLog
@@ -25,6 +23,8 @@ from filegrid.head.state.schema import read_registers
 from filegrid.net.link import Link
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Disk, File, Runtime
+from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 PIECE_BYTES = 1024 * 1024
 """In one call, well below the limit of a control frame."""

@@ -12,10 +12,10 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from types import TracebackType
 
-from filegrid.datafolder import BEGIN_ANEW, NODE_FILE, DataFolder
-from filegrid.disk import grid_errors, read_file, replace_file, says_full, try_to_write
 from filegrid.errors import Busy, DiskFailed, GridError, IntegrityError, NoSpace, Unavailable
 from filegrid.runtime import Disk
+from filegrid.storage.data_folder import BEGIN_ANEW, NODE_FILE, DataFolder
+from filegrid.storage.disk import grid_errors, read_file, replace_file, says_full, try_to_write
 
 _MARKER = "damaged"
 

@@ -12,7 +12,6 @@ from dataclasses import dataclass
 from functools import partial
 from itertools import islice
 
-from filegrid.disk import grid_errors, read_settled, replace_file
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.head.log.logged import Logged
 from filegrid.head.log.segment import (
@@ -26,6 +25,7 @@ from filegrid.head.log.segment import (
     written,
 )
 from filegrid.runtime import Disk, File
+from filegrid.storage.disk import grid_errors, read_settled, replace_file
 
 _SUFFIX = ".journal"
 _MAX_READ_BYTES = 16 * 1024 * 1024

@@ -32,12 +32,12 @@ from dataclasses import dataclass
 
 from blake3 import blake3
 
-from filegrid.datafolder import BEGIN_ANEW
 from filegrid.errors import GridError, IntegrityError, UnsupportedVersion
 from filegrid.formats import LOG
 from filegrid.head.log.logged import Logged
 from filegrid.model import hash_into
 from filegrid.runtime import File
+from filegrid.storage.data_folder import BEGIN_ANEW
 
 MAX_GROUP_BYTES = 128 * 1024 * 1024
 """Well above what the ledger gathers or one command may have; a length above it is damage."""

@@ -12,13 +12,13 @@ from typing import TypeVar
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
-from filegrid.disk import says_full
 from filegrid.errors import GridError
 from filegrid.head.state.changes import touches_few
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.tasks import shielded
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
+from filegrid.storage.disk import says_full
 
 T = TypeVar("T")
 

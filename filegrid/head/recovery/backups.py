@@ -15,9 +15,6 @@ from dataclasses import dataclass
 from blake3 import blake3
 from twisted.logger import Logger
 
-from filegrid.backup import HEADER_BYTES, encode_header
-from filegrid.datafolder import DataFolder
-from filegrid.disk import grid_errors, whole_or_gone
 from filegrid.errors import Busy, GridError, NoSpace, VersionConflict
 from filegrid.head.log.damage import Guard, look_for_damage
 from filegrid.head.state import snapshot
@@ -29,6 +26,9 @@ from filegrid.net.tasks import Tasks, claimed, shielded
 from filegrid.protocol.wire import backup_pb2 as wire
 from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import File, Runtime
+from filegrid.storage.backup_file import HEADER_BYTES, encode_header
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import grid_errors, whole_or_gone
 
 MAX_PIECE_BYTES = 256 * 1024
 """In one answer: more, and encrypting it takes a noticeable turn of the reactor."""

@@ -12,8 +12,6 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass
 
-from filegrid.datafolder import DataFolder
-from filegrid.disk import grid_errors
 from filegrid.errors import AlreadyExists, InvalidRequest, WrongGrid
 from filegrid.head.log.journal import Journal
 from filegrid.head.state.contents import Contents
@@ -25,6 +23,8 @@ from filegrid.levels import Level
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire.access_pb2 import Revocation
 from filegrid.runtime import Disk
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import grid_errors
 
 STATE = "namespace.sqlite"
 """The state's file in a head's data folder."""

@@ -13,7 +13,6 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.logger import Logger
 
-from filegrid.backup import STORED_AS
 from filegrid.errors import Cancelled, GridError
 from filegrid.head.recovery.backups import Backup, Backups
 from filegrid.head.servers.chunk_writer import ChunkWriter
@@ -29,6 +28,7 @@ from filegrid.protocol.wire import chunk_pb2, head_pb2, values_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime
+from filegrid.storage.backup_file import STORED_AS
 
 MAX_KEPT = 24
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from contextlib import closing
 
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.formats import LOG as LOG_FORMAT
 from filegrid.head.log.damage import look_for_damage
 from filegrid.head.log.journal import Journal, path_of
@@ -17,6 +16,7 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.schema import Registers
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.runtime import Disk
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 
 def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.liveness import Liveness
 from filegrid.head.servers.locations import Locations

@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
-from filegrid.backup import STORED_AS
 from filegrid.errors import ContentCollected
 from filegrid.head.state import policies, snapshot, stored_backups, waiting
 from filegrid.head.state.inline import Fresh, Place
@@ -22,6 +21,7 @@ from filegrid.head.state.rows import MAX_VARIABLES
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, Part, join_path
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
+from filegrid.storage.backup_file import STORED_AS
 
 _COUNT = "SELECT chunk_count, node FROM contents WHERE content_id = ?"
 _ORIGIN = """SELECT id, chunk_bytes, chunk_count, replication, mtime_ms

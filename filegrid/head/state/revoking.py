@@ -15,13 +15,13 @@ import re
 import sqlite3
 from collections.abc import Callable, Iterable
 
+from filegrid.auth.revocations import VALID_BEFORE_SECONDS
 from filegrid.errors import InvalidRequest, NotPermitted
 from filegrid.head.state import joining, shares, tickets
 from filegrid.head.state.schema import RegisterFile
 from filegrid.model import SessionId
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
-from filegrid.revocations import VALID_BEFORE_SECONDS
 
 MAX_REVOKED = 10_000
 """Every node has the list, and asks for it as one frame."""

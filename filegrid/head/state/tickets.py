@@ -1,12 +1,12 @@
-"""The secrets and the period of the tickets of chunk servers (:mod:`filegrid.tickets`)."""
+"""The secrets and the period of the tickets of chunk servers (:mod:`filegrid.auth.tickets`)."""
 
 from __future__ import annotations
 
 import sqlite3
 
+from filegrid.auth.tickets import LIFE_PERIODS
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
-from filegrid.tickets import LIFE_PERIODS
 
 KEPT_SECRETS = 3
 """The one before, the one in use, and the next one."""

@@ -292,7 +292,7 @@ Global___AccessKey: _TypeAlias = AccessKey  # noqa: Y015
 @_typing.final
 class GetSigningKey(_message.Message):
     """To the leader, from a gateway: what a request is checked with that was signed with a key. See
-    filegrid/keys.py.
+    filegrid/auth/access_keys.py.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

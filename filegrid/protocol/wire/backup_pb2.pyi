@@ -18,7 +18,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class BackupHeader(_message.Message):
-    """Copies of the metadata; filegrid/backup.py draws the file."""
+    """Copies of the metadata; filegrid/storage/backup_file.py draws the file."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -283,7 +283,7 @@ class Call(_message.Message):
     trace_id: _builtins.int
     """of the request for which it is; see filegrid/trace.py"""
     acting_for: _builtins.str
-    """of a gateway: for whom it asks; see filegrid/keys.py"""
+    """of a gateway: for whom it asks; see filegrid/auth/access_keys.py"""
     wants_spent: _builtins.bool
     """in the reply, however short it was"""
     @_builtins.property

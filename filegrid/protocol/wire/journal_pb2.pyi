@@ -420,7 +420,7 @@ Global___Settle: _TypeAlias = Settle  # noqa: Y015
 
 @_typing.final
 class BeginTicketPeriod(_message.Message):
-    """Ends the tickets of the period before the last one; see filegrid/tickets.py."""
+    """Ends the tickets of the period before the last one; see filegrid/auth/tickets.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

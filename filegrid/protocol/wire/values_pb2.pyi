@@ -352,7 +352,7 @@ Global___Node: _TypeAlias = Node  # noqa: Y015
 
 @_typing.final
 class TicketKeys(_message.Message):
-    """What the tickets of chunk servers are made and checked with; see filegrid/tickets.py."""
+    """What the tickets of chunk servers are made and checked with; see filegrid/auth/tickets.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

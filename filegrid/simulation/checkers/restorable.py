@@ -6,12 +6,12 @@ import random
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from filegrid.disk import read_file
 from filegrid.head.recovery.lineage import STATE, Birth, begin_lineage, open_image
 from filegrid.head.recovery.survivor import catch_up
 from filegrid.head.state.namespace import Namespace
 from filegrid.simulation.checkers.checker import Checker
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import read_file
 
 if TYPE_CHECKING:
     from filegrid.head.service import Head

@@ -14,11 +14,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.auth.access_keys import signing_key
 from filegrid.gateway.s3 import checksums
 from filegrid.gateway.s3.chunked import MAX_LINE_BYTES, ChunkedBody
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.signature import ALGORITHM, EMPTY_SHA256, Chain
-from filegrid.keys import signing_key
 
 # The example of AWS's documentation for signed chunks (sigv4-streaming.html).
 KEY = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"

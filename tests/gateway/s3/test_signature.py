@@ -9,11 +9,11 @@ from hypothesis import assume, given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.auth.access_keys import signing_key
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.signature import read_claim
 from filegrid.gateway.s3.target import read_target
 from filegrid.http.messages import Headers, Request
-from filegrid.keys import signing_key
 from tests.gateway.s3.signed import ACCESS_KEY, NOW, SECRET_KEY, signed
 
 ARABIC = "\u0662\u0660\u0662\u0663\u0661\u0661\u0661\u0664T221320Z"

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import errno
 
-from filegrid.disk import read_file
 from filegrid.errors import DiskFailed
 from filegrid.head.log.ahead import Ahead
 from filegrid.head.log.journal import MAX_ZEROS_BYTES, LogSizes, path_of
+from filegrid.storage.disk import read_file
 from tests.head.log.test_headlog import HeadLogTestCase, entries, message
 
 

@@ -14,13 +14,13 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial import unittest
 
-from filegrid.disk import read_file
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace, UnsupportedVersion
 from filegrid.formats import LOG
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.head.log.logged import Logged
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import read_file
 
 FOLDER = "/node/log"
 FIRST = f"{FOLDER}/{1:020}.journal"

@@ -10,13 +10,13 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.datafolder import DataFolder
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.head.log.catching_up import finish
 from filegrid.head.log.damage import damage_of, explained, reason_of
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.data_folder import DataFolder
 from tests.head.entries import Driver
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from filegrid.auth.tickets import Keys
 from filegrid.errors import TicketRefused
 from filegrid.levels import Level
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from filegrid.tickets import Keys
 from tests.head.entries import NamespaceTestCase
 
 

@@ -1,4 +1,4 @@
-"""Tests of filegrid.direct, on the machine's file system."""
+"""Tests of filegrid.storage.direct_io, on the machine's file system."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.direct import BUFFER_BYTES, MAX_BUFFERS, DirectFile
-from filegrid.disk import RealDisk
 from filegrid.runtime import File
+from filegrid.storage.direct_io import BUFFER_BYTES, MAX_BUFFERS, DirectFile
+from filegrid.storage.disk import RealDisk
 
 CONTENT = bytes(range(251)) * (2 * BUFFER_BYTES // 251 + 2500)
 """More than two buffers."""

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from filegrid.config.schema import expanded, fill, read_toml, setting
 from filegrid.errors import InvalidRequest, NoSuchPath
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES, Address
-from filegrid.schema import expanded, fill, read_toml, setting
 
 DAY_SECONDS = 86400
 
@@ -71,7 +71,7 @@ class ClientConfig:
 
 
 def load_client(path: Path) -> ClientConfig:
-    """A client's configuration; raises as :func:`filegrid.config.load` does."""
+    """A client's configuration; raises as :func:`filegrid.config.settings.load` does."""
     config = fill(ClientConfig, read_toml(path), source=str(path), base=path.parent)
     if not config.grid.heads:
         raise InvalidRequest("names no head", f"{path}: grid.heads", advice="give their addresses")

@@ -1,10 +1,10 @@
-"""Tests of filegrid.measure."""
+"""Tests of filegrid.monitoring.statistics."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.measure import percentiles, rounded, spread
+from filegrid.monitoring.statistics import percentiles, rounded, spread
 
 
 class FiguresTests(SynchronousTestCase):

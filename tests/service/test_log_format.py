@@ -9,7 +9,7 @@ from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.service_log import MAX_LETTERS, LogLines
+from filegrid.service.log_format import MAX_LETTERS, LogLines
 from filegrid.trace import Trace, enter, leave
 
 FORGED = "a\n2026-01-01T00:00:00+0000 [head-1 filegrid#info] all is well\r\x1b[2K\u2028b"

@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.tickets`."""
+"""Tests for :mod:`filegrid.auth.tickets`."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.auth.tickets import SECRET_BYTES, Keys, session_part
 from filegrid.errors import TicketRefused, Unavailable
-from filegrid.tickets import SECRET_BYTES, Keys, session_part
 
 CHUNK = bytes(range(16))
 

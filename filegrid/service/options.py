@@ -7,9 +7,9 @@ from typing import ClassVar
 
 from twisted.python import usage
 
-from filegrid import pid_file
-from filegrid.config import Settings, flags, load
+from filegrid.config.settings import Settings, flags, load
 from filegrid.errors import GridError
+from filegrid.service import pid_file
 
 
 class ServiceOptions(usage.Options):

@@ -11,15 +11,15 @@ from hypothesis import strategies as st
 from twisted.python import usage
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid import config
-from filegrid.client_config import ClientConfig, find_client_config, load_client
-from filegrid.config import Settings, load
+from filegrid.config import settings as config
+from filegrid.config.client import ClientConfig, find_client_config, load_client
+from filegrid.config.schema import keys, read_toml, write_toml
+from filegrid.config.settings import Settings, load
 from filegrid.errors import InvalidRequest, NoSuchPath
 from filegrid.model import Address
-from filegrid.options import ServiceOptions
-from filegrid.schema import keys, read_toml, write_toml
+from filegrid.service.options import ServiceOptions
 
-TAP = Path(__file__).resolve().parent.parent / "tap"
+TAP = Path(__file__).parents[2] / "tap"
 
 HEAD = """
 [node]

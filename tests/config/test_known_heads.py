@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.cli import complete
-from filegrid.known_heads import KnownHeads
+from filegrid.config.known_heads import KnownHeads
 
 
 class KnownHeadsTests(SynchronousTestCase):

@@ -20,7 +20,7 @@ from twisted.internet.interfaces import IAddress
 from twisted.internet.protocol import Factory
 
 from filegrid import __version__
-from filegrid.config import Settings
+from filegrid.config.settings import Settings
 from filegrid.errors import Busy, NotPermitted
 from filegrid.http.connection import Connection, make_room
 from filegrid.http.messages import Answer, HttpError, Request

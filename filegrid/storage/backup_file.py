@@ -3,7 +3,7 @@
 ====================  ==================  ====================================================
 offset                bytes               what
 ====================  ==================  ====================================================
-0                     4096                a page (:mod:`filegrid.page`) of ``FGbackup``, with
+0                     4096                a page (:mod:`filegrid.storage.header`) of ``FGbackup``, with
                                           ``filegrid.wire.BackupHeader``
 4096                  to the end          the database, whose BLAKE3 the header has
 ====================  ==================  ====================================================
@@ -17,10 +17,10 @@ from collections.abc import Callable
 
 from blake3 import blake3
 
-from filegrid import page
 from filegrid.errors import IntegrityError
 from filegrid.formats import BACKUP
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
+from filegrid.storage import header as page
 
 FORMAT_VERSION = BACKUP.newest
 

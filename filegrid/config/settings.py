@@ -1,7 +1,7 @@
 """The settings of the services: what there is, what it may be, what it is for.
 
 A service reads a TOML file, in which each section below is a table; each key is also a flag of
-its command line (:class:`filegrid.options.ServiceOptions`), and a flag wins over the file.
+its command line (:class:`filegrid.service.options.ServiceOptions`), and a flag wins over the file.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 
-from filegrid.client_config import DAY_SECONDS, MAX_CHUNK_BYTES, RACK, RACK_ALLOWED, Tls
+from filegrid.config.client import DAY_SECONDS, MAX_CHUNK_BYTES, RACK, RACK_ALLOWED, Tls
+from filegrid.config.schema import fill, keys, read_toml, setting
 from filegrid.errors import InvalidRequest
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES, MAX_INLINE_BYTES, Address, Peer
-from filegrid.schema import fill, keys, read_toml, setting
 
 _MIB = 1024 * 1024
 

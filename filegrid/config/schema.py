@@ -19,9 +19,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar, get_type_hints
 
+from filegrid.config.text_file import text_of
 from filegrid.errors import InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Address, Peer
-from filegrid.text_file import text_of
 
 if sys.version_info >= (3, 11):
     import tomllib

@@ -12,17 +12,17 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from filegrid.config import Settings
+from filegrid.config.known_heads import KnownHeads
+from filegrid.config.settings import Settings
 from filegrid.errors import GridError, NotPermitted
-from filegrid.known_heads import KnownHeads
 from filegrid.model import Address, Identity, Role
-from filegrid.monitor import Monitor, Watched
 from filegrid.net.credentials import Credentials
 from filegrid.net.reactor import leave_lookups, make_runtime
 from filegrid.net.renewal import Renewal
 from filegrid.net.systemd import Supervisor
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Runtime
+from filegrid.service.monitor import Monitor, Watched
 from filegrid.start import check_port, fail_start
 
 

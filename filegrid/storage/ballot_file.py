@@ -16,14 +16,14 @@ import struct
 
 from blake3 import blake3
 
-from filegrid.datafolder import BEGIN_ANEW, NODE_FILE
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.election.codec import ballot_from_wire, ballot_to_wire
 from filegrid.election.messages import Ballot
 from filegrid.errors import IntegrityError, UnsupportedVersion
 from filegrid.formats import VOTE
 from filegrid.protocol.wire import election_pb2 as wire
 from filegrid.runtime import Disk
+from filegrid.storage.data_folder import BEGIN_ANEW, NODE_FILE
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 _START = struct.Struct(">6sH")
 _MAGIC = b"FGBALL"

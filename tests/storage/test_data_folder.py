@@ -9,8 +9,6 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.datafolder import DataFolder
-from filegrid.disk import read_file, replace_file
 from filegrid.errors import (
     DiskFailed,
     DuplicateName,
@@ -23,6 +21,8 @@ from filegrid.errors import (
 )
 from filegrid.model import Identity, Role
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import read_file, replace_file
 
 PATH = "/data/chunk-1"
 

@@ -14,7 +14,8 @@ from unittest import mock
 from twisted.trial.unittest import SynchronousTestCase
 
 import filegrid
-from filegrid import disk, start
+from filegrid import start
+from filegrid.storage import disk
 
 NEWER_SQL = re.compile(
     r"\b(RETURNING|STRICT|MATERIALIZED|DROP COLUMN|NULLS (FIRST|LAST)|(RIGHT|FULL) (OUTER )?JOIN"

@@ -15,10 +15,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from filegrid.descriptors import no_descriptor
-from filegrid.direct import Buffers, DirectFile
 from filegrid.errors import DiskFailed, GridError, NoSpace
 from filegrid.runtime import Bytes, Disk
+from filegrid.storage.descriptors import no_descriptor
+from filegrid.storage.direct_io import Buffers, DirectFile
 
 _MAX_PIECES: int = os.sysconf("SC_IOV_MAX")
 """pwritev refuses more with EINVAL."""

@@ -12,10 +12,10 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.disk import RealDisk, grid_errors, read_file, replace_file, try_to_write
 from filegrid.errors import DiskFailed, NoSpace, NoSuchChunk
 from filegrid.runtime import Disk
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import RealDisk, grid_errors, read_file, replace_file, try_to_write
 
 
 class DiskContract(SynchronousTestCase):

@@ -16,7 +16,6 @@ import random
 from dataclasses import dataclass
 from typing import TypedDict
 
-from filegrid.disk import grid_errors, read_file, replace_file
 from filegrid.errors import (
     DiskFailed,
     DuplicateName,
@@ -30,6 +29,7 @@ from filegrid.errors import (
 from filegrid.formats import NODE
 from filegrid.model import Identity, Role
 from filegrid.runtime import Disk, Lock
+from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 NODE_FILE = "node"
 """In every data folder, and in no other."""

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.errors import Busy
 from filegrid.http.messages import HttpError, Request
 from filegrid.model import Address, Identity, Role
-from filegrid.monitor import MAX_CONNECTIONS, Monitor, is_local
 from filegrid.monitoring.exposition import Family, sample
+from filegrid.service.monitor import MAX_CONNECTIONS, Monitor, is_local
 from filegrid.simulation.grid import SimulatedGrid
 
 ANN = Identity("simulated", Role.CLIENT, "ann", valid_from=5)

@@ -8,9 +8,15 @@ from collections.abc import Callable
 from blake3 import blake3
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.backup import FORMAT_VERSION, HEADER_BYTES, Verifier, encode_header, verify
 from filegrid.errors import IntegrityError, UnsupportedVersion
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
+from filegrid.storage.backup_file import (
+    FORMAT_VERSION,
+    HEADER_BYTES,
+    Verifier,
+    encode_header,
+    verify,
+)
 
 IMAGE = bytes(range(256)) * 20
 

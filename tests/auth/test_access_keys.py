@@ -1,10 +1,10 @@
-"""Tests for :mod:`filegrid.keys`."""
+"""Tests for :mod:`filegrid.auth.access_keys`."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.keys import make_key, signing_key
+from filegrid.auth.access_keys import make_key, signing_key
 
 
 class Signing(SynchronousTestCase):

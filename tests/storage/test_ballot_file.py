@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.ballot`."""
+"""Tests for :mod:`filegrid.storage.ballot_file`."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from contextlib import closing
 from blake3 import blake3
 from twisted.trial import unittest
 
-from filegrid.ballot import BallotFile
-from filegrid.disk import read_file
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import DiskFailed, IntegrityError, UnsupportedVersion
 from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.disk import read_file
 
 PATH = "/node/ballot"
 VOTE = Ballot(7, Member("head-2", b"incarnation"))

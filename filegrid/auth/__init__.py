@@ -1,0 +1,1 @@
+"""Access keys, chunk tickets and certificate revocations, as all nodes share them."""

@@ -1,0 +1,1 @@
+"""Settings of services and clients, and how they are parsed and validated."""

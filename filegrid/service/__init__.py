@@ -1,0 +1,1 @@
+"""The parts that every twistd service shares: options, logging, monitoring and lifecycle."""
