@@ -33,7 +33,7 @@ def host(home: Path, servers: int) -> None:
     from twisted.internet.defer import Deferred
 
     from filegrid.chunk.service import open_chunk_server
-    from filegrid.net.credentials import Credentials
+    from filegrid.net.pki.credentials import Credentials
     from filegrid.net.reactor import make_runtime
 
     for number in range(servers):

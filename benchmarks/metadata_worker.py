@@ -25,7 +25,7 @@ from filegrid.client.grid import GridClient  # noqa: E402
 from filegrid.config.client import load_client  # noqa: E402
 from filegrid.config.settings import load  # noqa: E402
 from filegrid.model import Address  # noqa: E402
-from filegrid.net.credentials import Credentials  # noqa: E402
+from filegrid.net.pki.credentials import Credentials  # noqa: E402
 from filegrid.net.reactor import make_runtime  # noqa: E402
 
 

@@ -46,7 +46,7 @@ from filegrid.client.grid import GridClient
 from filegrid.config.client import load_client
 from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import Figures
-from filegrid.net.credentials import Credentials
+from filegrid.net.pki.credentials import Credentials
 
 PATH = "/large"
 

@@ -85,7 +85,7 @@ class Node(Framed):
 def _serve(pipe: Connection, tls: tuple[Path, Path], file: Path, others: Sequence[int]) -> None:
     from twisted.internet import reactor
 
-    from filegrid.net.credentials import Credentials
+    from filegrid.net.pki.credentials import Credentials
     from filegrid.net.reactor import make_runtime
 
     runtime = make_runtime(reactor, Credentials(*tls))

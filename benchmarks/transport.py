@@ -37,8 +37,8 @@ from benchmarks.floor import Paper
 from benchmarks.measuring import GIB, MIB, report, told
 from filegrid.model import Address, Role
 from filegrid.monitoring.statistics import spread
-from filegrid.net.authority import Authority
-from filegrid.net.credentials import Credentials
+from filegrid.net.pki.authority import Authority
+from filegrid.net.pki.credentials import Credentials
 from filegrid.net.reactor import make_runtime
 from filegrid.runtime import Bytes
 

@@ -86,7 +86,7 @@ HOME = Format(
 
 REVOKED = Format(
     what="the list of revoked certificates at a chunk server or health node",
-    drawn_in="filegrid.net.revoked_list",
+    drawn_in="filegrid.net.revocation_list",
     releases={1: RELEASES[Level.RIGHTS]},
 )
 

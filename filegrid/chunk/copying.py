@@ -23,9 +23,9 @@ from filegrid.chunk.small import Writer
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import Busy, GridError, IntegrityError, NoSuchChunk, Unavailable, to_fault
 from filegrid.model import Address, Chunk
-from filegrid.net.borrowing import borrow
-from filegrid.net.dial import DataPool
-from filegrid.net.fetching import fetch_chunks
+from filegrid.net.chunks.local_read import borrow
+from filegrid.net.chunks.read import fetch_chunks
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import gather, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Runtime

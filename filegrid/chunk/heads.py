@@ -12,10 +12,10 @@ from twisted.logger import Logger
 from filegrid.chunk.inventory import Inventory
 from filegrid.errors import DuplicateName, GridError
 from filegrid.model import Address, Role
-from filegrid.net.calls import Method
-from filegrid.net.dial import Dialler, Diallers
 from filegrid.net.known_heads import remembered_heads
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Method
+from filegrid.net.rpc.dial import Dialler, Diallers
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2

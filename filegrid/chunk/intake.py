@@ -16,9 +16,9 @@ from filegrid.chunk.small import Writer
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import DeadlineExceeded, GridError, IntegrityError
 from filegrid.model import Chunk, ChunkId, Digest
-from filegrid.net.calls import Exchange
-from filegrid.net.flow import Brake, Lever, Signal
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Exchange
+from filegrid.net.rpc.flow_control import Brake, Lever, Signal
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import claimed, shielded
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -68,7 +68,7 @@ def intake_from(
 
 
 class Intake:
-    """Takes a chunk's bytes as a :class:`~filegrid.net.calls.Sink`, and gives the sealed chunk.
+    """Takes a chunk's bytes as a :class:`~filegrid.net.rpc.calls.Sink`, and gives the sealed chunk.
 
     :param most_queued: bytes that may wait for the disk.
     :param pause: told how many bytes came; says for how many seconds the source is to rest.

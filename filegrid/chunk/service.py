@@ -26,13 +26,13 @@ from filegrid.config.settings import Settings
 from filegrid.errors import Busy, DiskFailed, GridError, NoSpace, StaleEpoch, to_fault
 from filegrid.model import HEADS, Address, Chunk, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
-from filegrid.net.assembling import assemble
-from filegrid.net.calls import Caller, Handler, Method, answers, methods_of
-from filegrid.net.dial import DataPool, acceptor
+from filegrid.net.certificate_renewal import ask_heads
+from filegrid.net.chunks.merge import assemble
 from filegrid.net.known_heads import remember_heads
-from filegrid.net.link import Link
-from filegrid.net.renewal import ask_heads
-from filegrid.net.revoked_list import RevokedList
+from filegrid.net.revocation_list import RevokedList
+from filegrid.net.rpc.calls import Caller, Handler, Method, answers, methods_of
+from filegrid.net.rpc.dial import DataPool, acceptor
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks, gather, shielded
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from filegrid.errors import DeadlineExceeded, GridError, InvalidRequest
-from filegrid.net.flow import Signal
+from filegrid.net.rpc.flow_control import Signal
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire.frame_pb2 import Data
 
@@ -19,7 +19,7 @@ SILENCE_SECONDS = 30.0
 
 
 class SmallBatch:
-    """A :class:`~filegrid.net.calls.Sink` of known length.
+    """A :class:`~filegrid.net.rpc.calls.Sink` of known length.
 
     :param wanted_bytes: how many are to come.
     """

@@ -31,10 +31,10 @@ from filegrid.errors import (
     to_fault,
 )
 from filegrid.model import BLOCK_BYTES, CHUNK_SERVERS, CLIENTS, HEADS, Address, Chunk, ChunkId, Role
-from filegrid.net.calls import Caller, Exchange, answers, expect
-from filegrid.net.dial import DataPool
-from filegrid.net.link import Link
-from filegrid.net.storing import max_silence_seconds
+from filegrid.net.chunks.write import max_silence_seconds
+from filegrid.net.rpc.calls import Caller, Exchange, answers, expect
+from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import claimed, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2, head_pb2

@@ -9,7 +9,7 @@ from filegrid.errors import NoSuchPath, NotPermitted
 
 if TYPE_CHECKING:
     from filegrid.cli.output import Invocation
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
 
 def authority_folder(home: Path) -> Path:
@@ -30,7 +30,7 @@ def find_authority(home: Path | None, invocation: Invocation) -> Authority | Non
     :raises NotPermitted: where it is another grid's.
     """
     from filegrid.config.client import load_client
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
     if home is not None and invocation.grid is None and (home / "operator.toml").exists():
         invocation.grid = str(home / "operator.toml")

@@ -21,7 +21,7 @@ from filegrid.errors import AlreadyExists
 from filegrid.model import HOLDERS, Role
 
 if TYPE_CHECKING:
-    from filegrid.net.authority import Authority, Issued
+    from filegrid.net.pki.authority import Authority, Issued
 
 Command = TypeVar("Command", bound=Callable[..., Any])
 
@@ -47,7 +47,7 @@ def ca() -> None:
 @_days(3650)
 def init(home: Path, days: int) -> None:
     """Create a certificate authority, and with it the id of a new grid."""
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
     authority = Authority.create(authority_folder(home), uuid.uuid4().hex, days)
     click.echo(f"authority of grid {authority.grid_id}: {authority.certificate_file}")
@@ -124,7 +124,7 @@ def list_issued(home: Path, as_json: bool) -> None:
 
 
 def _load(home: Path) -> Authority:
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
     return Authority.load(authority_folder(home))
 

@@ -33,8 +33,8 @@ from filegrid.config.schema import Toml, keys, parse_text, write_toml
 from filegrid.config.settings import Settings, check_overrides, load
 from filegrid.errors import AlreadyExists, InvalidRequest
 from filegrid.model import USERS, Address, Identity, Peer, Role
-from filegrid.net.authority import Authority, Certificate, write_whole
-from filegrid.net.certificates import Key, grid_of, key_to_pem, to_pem
+from filegrid.net.pki.authority import Authority, Certificate, write_whole
+from filegrid.net.pki.certificates import Key, grid_of, key_to_pem, to_pem
 from filegrid.protocol.wire.joining_pb2 import Enrolled
 from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import RealDisk

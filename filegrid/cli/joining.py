@@ -20,7 +20,7 @@ from filegrid.errors import NotPermitted
 
 if TYPE_CHECKING:
     from filegrid.cli.joined_home import JoinedHome
-    from filegrid.net.invitation import Invitation
+    from filegrid.net.pki.invitation import Invitation
     from filegrid.protocol.wire.joining_pb2 import Enrolled
 
 ENROLL_SECONDS = 30.0
@@ -59,7 +59,7 @@ def join(
     The key is made here and stays here. The last line says how to go on.
     """
     from filegrid.cli.joined_home import JoinedHome
-    from filegrid.net.invitation import Invitation
+    from filegrid.net.pki.invitation import Invitation
 
     text = standard_input().read().decode(errors="replace") if token == "-" else token
     invitation = Invitation.from_text(text)

@@ -29,7 +29,7 @@ def keep_gateways(folder: Path, count: int) -> None:
 
 
 def _configure(folder: Path, home: Home, name: str, port: int) -> None:
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
     authority = Authority.load(authority_folder(folder))
     authority.issue(Role.GATEWAY, name, hosts=GATEWAY_HOSTS).write(certificate_file(folder, name))

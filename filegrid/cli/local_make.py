@@ -87,7 +87,7 @@ def _ports(shape: Shape) -> dict[str, int]:
 def _write_certificates(folder: Path, home: Home, previous_home: PreviousHome | None) -> str:
     """Make the authority and everybody's certificate, as far as they are not inherited; return the
     grid's id."""
-    from filegrid.net.authority import Authority
+    from filegrid.net.pki.authority import Authority
 
     grid_id = previous_home.grid_id if previous_home is not None else uuid.uuid4().hex
     inherited = previous_home is not None and previous_home.leave_certificates(folder)

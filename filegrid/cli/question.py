@@ -270,7 +270,7 @@ def _dial(head: Address, deadline_at: float) -> socket:
 
 
 def _context(certificate: str, authority: str) -> ssl.SSLContext:
-    """As :func:`filegrid.net.credentials.make_context` makes it."""
+    """As :func:`filegrid.net.pki.credentials.make_context` makes it."""
     with open(authority, encoding="ascii", errors="ignore") as file:
         trusted = file.read()  # around it may stand anything
     if trusted.count(ssl.PEM_HEADER) != 1:

@@ -50,7 +50,7 @@ def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
 
 def revoked(folders: Iterable[Path]) -> list[Revocation]:
     """Whose certificates were revoked, as the chunk servers know whose folders these are."""
-    from filegrid.net.revoked_list import read_revoked
+    from filegrid.net.revocation_list import read_revoked
     from filegrid.storage.disk import RealDisk
 
     found: list[Revocation] = []

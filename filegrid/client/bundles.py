@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client.batching import Asked, Batches
 from filegrid.errors import GridError, InvalidRequest, from_fault
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.connection import Written, tags_by_type
 from filegrid.protocol.frames import embed, tag

@@ -24,7 +24,7 @@ from filegrid.client.small_writes import SmallWrites
 from filegrid.client.ways import Ways
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, TicketRefused
 from filegrid.model import ChunkId
-from filegrid.net.dial import DataPool
+from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime

@@ -12,9 +12,9 @@ from filegrid.client.batching import Asked, Batches
 from filegrid.errors import GridError, IntegrityError
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Chunk
-from filegrid.net.dial import DataPool
-from filegrid.net.fetching import SILENCE_SECONDS, fetch_chunks
-from filegrid.net.parcels import fitting
+from filegrid.net.chunks.read import SILENCE_SECONDS, fetch_chunks
+from filegrid.net.chunks.write_batch import fitting
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import Replica
 

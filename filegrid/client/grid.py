@@ -25,10 +25,10 @@ from filegrid.config.client import find_client_config, load_client
 from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import GridError, InvalidRequest, WrongGrid
 from filegrid.model import Address, Identity
-from filegrid.net.credentials import Credentials
-from filegrid.net.dial import CONNECT_SECONDS, DataPool
+from filegrid.net.certificate_renewal import Renewal, renews_itself
+from filegrid.net.pki.credentials import Credentials
 from filegrid.net.reactor import end_runtime, make_runtime
-from filegrid.net.renewal import Renewal, renews_itself
+from filegrid.net.rpc.dial import CONNECT_SECONDS, DataPool
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Runtime

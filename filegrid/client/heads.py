@@ -18,10 +18,10 @@ from filegrid.errors import (
     WrongGrid,
 )
 from filegrid.model import HEADS, Address, Role
-from filegrid.net.calls import Caller, NoService, answers, methods_of
-from filegrid.net.dial import Dialler, Diallers
 from filegrid.net.known_heads import remember_heads, remembered_heads
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Caller, NoService, answers, methods_of
+from filegrid.net.rpc.dial import Dialler, Diallers
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import Runtime
 from filegrid.trace import part

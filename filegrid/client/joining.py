@@ -10,9 +10,9 @@ from filegrid.client.accounts import Revoked
 from filegrid.client.grid import GridClient
 from filegrid.errors import NotPermitted
 from filegrid.model import Address, Role
-from filegrid.net.authority import Authority
-from filegrid.net.certificates import PublicKey, to_point
-from filegrid.net.invitation import Invitation
+from filegrid.net.pki.authority import Authority
+from filegrid.net.pki.certificates import PublicKey, to_point
+from filegrid.net.pki.invitation import Invitation
 from filegrid.protocol.wire import joining_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 

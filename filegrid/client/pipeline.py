@@ -18,7 +18,7 @@ from filegrid.errors import (
     from_fault,
 )
 from filegrid.model import Address, Chunk, ChunkId, Digest
-from filegrid.net.storing import store_chunk
+from filegrid.net.chunks.write import store_chunk
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import head_pb2

@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IReactorTime
 from filegrid.client.batching import Asked, Batches
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId
-from filegrid.net.dial import DataPool
-from filegrid.net.fetching import SILENCE_SECONDS, fetch_ranges
+from filegrid.net.chunks.read import SILENCE_SECONDS, fetch_ranges
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import Replica
 

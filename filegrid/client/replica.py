@@ -6,10 +6,10 @@ from filegrid.client.context import Context
 from filegrid.errors import GridError, MalformedFrame
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, blocks_in
-from filegrid.net.calls import Exchange
-from filegrid.net.fetching import SILENCE_SECONDS
-from filegrid.net.flow import Brake, Signal
-from filegrid.net.link import Link
+from filegrid.net.chunks.read import SILENCE_SECONDS
+from filegrid.net.rpc.calls import Exchange
+from filegrid.net.rpc.flow_control import Brake, Signal
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Data

@@ -16,8 +16,8 @@ from filegrid.errors import GridError, IntegrityError, NotPermitted, TicketRefus
 from filegrid.hashing import BlockVerifier
 from filegrid.lru import LruCache
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, ChunkId, blocks_in
-from filegrid.net.borrowing import borrow
-from filegrid.net.dial import DataPool
+from filegrid.net.chunks.local_read import borrow
+from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.head_pb2 import Replica
 from filegrid.runtime import Bytes, LentFile, Runtime

@@ -29,8 +29,8 @@ from filegrid.errors import (
 )
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Chunk, ChunkId, Digest
-from filegrid.net.dial import DataPool
-from filegrid.net.parcels import fitting, store_together
+from filegrid.net.chunks.write_batch import fitting, store_together
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import head_pb2

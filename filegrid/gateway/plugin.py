@@ -10,8 +10,8 @@ from filegrid.client import GridClient
 from filegrid.gateway.service import Gateway
 from filegrid.http.connection import Connection
 from filegrid.model import Identity, Role
-from filegrid.net.public import PublicCredentials, PublicListener, PublicSide
-from filegrid.net.records import Slabs
+from filegrid.net.transport.public_listener import PublicCredentials, PublicListener, PublicSide
+from filegrid.net.transport.records import Slabs
 from filegrid.service.node import NodeService, Opening
 from filegrid.service.options import ServiceOptions
 

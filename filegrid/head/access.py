@@ -9,7 +9,7 @@ from filegrid.errors import InvalidRequest, from_fault
 from filegrid.head.asking import asker_of
 from filegrid.head.state.view import View
 from filegrid.model import OPERATORS
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.frame_pb2 import Done

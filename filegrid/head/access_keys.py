@@ -14,7 +14,7 @@ from filegrid.head.state.access_keys import hour_of
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.model import GATEWAYS, Role
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal

@@ -10,10 +10,10 @@ from filegrid.head.log.headlog import HeadLog
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.view import View
 from filegrid.model import Address, Role
-from filegrid.net.council import Council
-from filegrid.net.dial import MAX_BACKOFF_SECONDS
+from filegrid.net.election_driver import Council
 from filegrid.net.known_heads import remember_heads, remembered_heads
-from filegrid.net.link import Link
+from filegrid.net.rpc.dial import MAX_BACKOFF_SECONDS
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire.frame_pb2 import CurrentHeads
 from filegrid.runtime import Runtime
 

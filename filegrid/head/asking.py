@@ -5,7 +5,7 @@ from __future__ import annotations
 from filegrid.errors import InvalidRequest
 from filegrid.head.state.view import View
 from filegrid.model import Role, SessionId
-from filegrid.net.calls import Caller
+from filegrid.net.rpc.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
 
 

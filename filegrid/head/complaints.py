@@ -9,7 +9,7 @@ from filegrid.head.asking import whereabouts
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reach import Reach
 from filegrid.model import CLIENTS, ChunkId
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import chunk_pb2, frame_pb2, head_pb2
 
 MAX_COMPLAINTS = 64

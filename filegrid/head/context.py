@@ -16,9 +16,9 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.verdicts import HealthVerdicts
 from filegrid.model import Identity
-from filegrid.net.council import Council
-from filegrid.net.dial import DataPool
-from filegrid.net.link import Link
+from filegrid.net.election_driver import Council
+from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.link import Link
 from filegrid.runtime import Runtime
 
 

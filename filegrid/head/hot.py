@@ -17,8 +17,8 @@ from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.lru import LruCache
 from filegrid.model import Address, Chunk, digest_of
-from filegrid.net.dial import DataPool
-from filegrid.net.fetching import fetch_chunks
+from filegrid.net.chunks.read import fetch_chunks
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import ManifestPage
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome

@@ -15,8 +15,7 @@ from filegrid.head.asking import asker_of
 from filegrid.head.state.joining import Expected, unknown
 from filegrid.head.state.view import View
 from filegrid.model import HOLDERS, OPERATORS, USERS, Address, Identity, Role
-from filegrid.net.calls import Caller, answers
-from filegrid.net.certificates import (
+from filegrid.net.pki.certificates import (
     SKEW,
     PublicKey,
     from_point,
@@ -25,8 +24,9 @@ from filegrid.net.certificates import (
     identity_of,
     is_chain,
 )
-from filegrid.net.delegate import Delegate
-from filegrid.net.invitation import LATER
+from filegrid.net.pki.intermediate_ca import Delegate
+from filegrid.net.pki.invitation import LATER
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import frame_pb2, values_pb2
 from filegrid.protocol.wire import joining_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal

@@ -16,7 +16,7 @@ from filegrid.head.shares import Shares
 from filegrid.head.status import StatusReport
 from filegrid.head.term import Term
 from filegrid.head.verbs import Verbs
-from filegrid.net.calls import methods_of
+from filegrid.net.rpc.calls import methods_of
 
 
 class LeaderHandlers:

@@ -18,7 +18,7 @@ from filegrid.head.leader_workers import LeaderWorkers
 from filegrid.head.servers.server import Server
 from filegrid.head.term import Term
 from filegrid.model import Epoch
-from filegrid.net.calls import Caller
+from filegrid.net.rpc.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.head_pb2 import Changed
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed

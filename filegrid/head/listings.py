@@ -5,7 +5,7 @@ from __future__ import annotations
 from filegrid.head.asking import asker_of
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import CLIENTS
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire.head_pb2 import Keys, ListKeys
 
 MAX_LISTED = 1000

@@ -18,7 +18,7 @@ from filegrid.head.state.sight import Sight
 from filegrid.head.tickets import Tickets
 from filegrid.levels import Level
 from filegrid.model import CLIENTS, Chunk
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
 

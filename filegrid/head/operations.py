@@ -15,7 +15,7 @@ from filegrid.head.recovery.backups import Backups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.levels import Level
 from filegrid.model import CLIENTS, OPERATORS, Address
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import backup_pb2, frame_pb2, values_pb2
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal

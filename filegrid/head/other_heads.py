@@ -21,7 +21,7 @@ from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, heir, next_voters
 from filegrid.head.state.view import View
 from filegrid.levels import release_of
 from filegrid.model import Address
-from filegrid.net.council import Council
+from filegrid.net.election_driver import Council
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import AddHead

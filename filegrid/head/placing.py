@@ -14,7 +14,7 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.tickets import Tickets
 from filegrid.model import CLIENTS, Right, SessionId, unique_id
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.runtime import Runtime
 

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 
 from filegrid.head.state.view import View
 from filegrid.model import CHUNK_SERVERS, HEALTH_NODES
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.runtime import Runtime
 

@@ -15,7 +15,7 @@ from filegrid.head.fitting import cut
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.shares import HOLDER
 from filegrid.model import CLIENTS, Right, Role
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2 as wire
 
 MAX_LISTED = 1000

@@ -23,7 +23,7 @@ from filegrid.head.shares import Shares
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.verbs import Verbs
 from filegrid.head.watches import Watches
-from filegrid.net.calls import Caller, Handler, Method, answered_by, methods_of
+from filegrid.net.rpc.calls import Caller, Handler, Method, answered_by, methods_of
 from filegrid.runtime import Runtime
 
 ANSWERED_BY_LEADERS = (

@@ -35,11 +35,11 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.head.verdicts import HealthVerdicts
 from filegrid.model import CLIENTS, HEADS, OPERATORS, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
-from filegrid.net.calls import Caller, Method, answers
-from filegrid.net.council import Council, incarnate
-from filegrid.net.dial import DataPool, acceptor
-from filegrid.net.link import Link
-from filegrid.net.renewal import ASK_SECONDS
+from filegrid.net.certificate_renewal import ASK_SECONDS
+from filegrid.net.election_driver import Council, incarnate
+from filegrid.net.rpc.calls import Caller, Method, answers
+from filegrid.net.rpc.dial import DataPool, acceptor
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Loop, Tasks
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of

@@ -8,7 +8,7 @@ from filegrid.head.asking import asker_of
 from filegrid.head.fitting import cut
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import CLIENTS
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.runtime import Runtime
 

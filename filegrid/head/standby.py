@@ -19,8 +19,8 @@ from filegrid.head.state.membership import CAUGHT_UP_ENTRIES
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.verdicts import HealthVerdicts
 from filegrid.model import HEADS, Identity, Role
-from filegrid.net.calls import Caller, answers
-from filegrid.net.council import Council, incarnate
+from filegrid.net.election_driver import Council, incarnate
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.tasks import shielded
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import replication_pb2 as wire

@@ -15,7 +15,7 @@ from filegrid.head.state.tickets import TO_END
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.levels import RELEASES, Level, known_by, release_of
-from filegrid.net.calls import Caller
+from filegrid.net.rpc.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 

@@ -23,7 +23,7 @@ from filegrid.head.state.sight import Sight
 from filegrid.head.state.trash import Thrown
 from filegrid.levels import Level
 from filegrid.model import CLIENTS, HEADS, OPERATORS, digests_of
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2, frame_pb2, head_pb2, values_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.runtime import Runtime

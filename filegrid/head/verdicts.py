@@ -14,9 +14,9 @@ from filegrid.election.quorum import Member
 from filegrid.errors import GridError, NotPermitted
 from filegrid.levels import release_of
 from filegrid.model import HEALTH_NODES, Peer
-from filegrid.net.calls import Caller, answers
-from filegrid.net.council import Council
-from filegrid.net.link import Link
+from filegrid.net.election_driver import Council
+from filegrid.net.rpc.calls import Caller, answers
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import health_pb2 as wire

@@ -18,7 +18,7 @@ from filegrid.head.state.history import FILE_KINDS, carried, concerns, is_within
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.worker import Worker
 from filegrid.model import CLIENTS, MAX_FOUND_PATH_BYTES, join_path, split_path
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire.history_pb2 import Change, GetHistory, History
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime

@@ -13,11 +13,11 @@ from filegrid.election.quorum import Member
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.health.judgement import Answer
 from filegrid.model import Address, Role
-from filegrid.net.calls import Service
-from filegrid.net.council import incarnate
-from filegrid.net.dial import Dialler, Diallers
+from filegrid.net.election_driver import incarnate
 from filegrid.net.known_heads import remember_heads, remembered_heads
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Service
+from filegrid.net.rpc.dial import Dialler, Diallers
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import frame_pb2
 from filegrid.protocol.wire import health_pb2 as wire

@@ -26,12 +26,12 @@ from filegrid.health.judgement import Judge
 from filegrid.health.probing import Probing
 from filegrid.model import HEADS, HEALTH_NODES, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
-from filegrid.net.calls import Caller, answers, methods_of
-from filegrid.net.council import Council
-from filegrid.net.dial import acceptor
-from filegrid.net.link import Link
-from filegrid.net.renewal import ask_heads
-from filegrid.net.revoked_list import RevokedList
+from filegrid.net.certificate_renewal import ask_heads
+from filegrid.net.election_driver import Council
+from filegrid.net.revocation_list import RevokedList
+from filegrid.net.rpc.calls import Caller, answers, methods_of
+from filegrid.net.rpc.dial import acceptor
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Loop
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of

@@ -20,9 +20,9 @@ from zope.interface import implementer
 
 from filegrid.errors import Unavailable
 from filegrid.monitoring.work import measured
-from filegrid.net.credentials import Credentials
-from filegrid.net.lending import DescriptorLending
-from filegrid.net.tls import TlsNetwork
+from filegrid.net.pki.credentials import Credentials
+from filegrid.net.transport.fd_passing import DescriptorLending
+from filegrid.net.transport.network import TlsNetwork
 from filegrid.runtime import Runtime, Threads
 from filegrid.storage import descriptors
 

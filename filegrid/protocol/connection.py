@@ -2,7 +2,7 @@
 
 A connection says HELLO in both directions, then carries calls, replies and cancellations, and on
 the data plane the raw bytes of transfers. It knows the rules and the limits, and nothing of
-sockets, clocks or services: :mod:`filegrid.net.link` drives it.
+sockets, clocks or services: :mod:`filegrid.net.rpc.link` drives it.
 
 =============== ======================= =============================================
 state           frame                   what it means

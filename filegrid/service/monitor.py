@@ -27,9 +27,9 @@ from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.model import Address, Identity
 from filegrid.monitoring.exposition import CONTENT_TYPE, Family, exposition, sample
 from filegrid.monitoring.process import process_figures
-from filegrid.net.public import PublicCredentials, PublicListener, PublicSide
-from filegrid.net.records import Slabs
-from filegrid.net.tls import cannot_listen
+from filegrid.net.transport.network import cannot_listen
+from filegrid.net.transport.public_listener import PublicCredentials, PublicListener, PublicSide
+from filegrid.net.transport.records import Slabs
 from filegrid.runtime import Runtime
 
 MAX_CONNECTIONS = 50

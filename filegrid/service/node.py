@@ -16,9 +16,9 @@ from filegrid.config.known_heads import KnownHeads
 from filegrid.config.settings import Settings
 from filegrid.errors import GridError, NotPermitted
 from filegrid.model import Address, Identity, Role
-from filegrid.net.credentials import Credentials
+from filegrid.net.certificate_renewal import Renewal
+from filegrid.net.pki.credentials import Credentials
 from filegrid.net.reactor import leave_lookups, make_runtime
-from filegrid.net.renewal import Renewal
 from filegrid.net.systemd import Supervisor
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Runtime

@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IDelayedCall, IProtocol, IPushProducer, 
 from twisted.python.failure import Failure
 
 from filegrid.model import Address
-from filegrid.net.socket_tls import MAX_RESEND_SECONDS
+from filegrid.net.transport.socket_tls import MAX_RESEND_SECONDS
 from filegrid.runtime import Bytes
 
 BUFFER_BYTES = 128 * 1024

@@ -12,7 +12,7 @@ from filegrid.cli.authority import authority_folder, find_authority
 from filegrid.cli.joined_home import create
 from filegrid.cli.output import Invocation
 from filegrid.errors import NotPermitted
-from filegrid.net.authority import Authority
+from filegrid.net.pki.authority import Authority
 
 
 class Finding(SynchronousTestCase):

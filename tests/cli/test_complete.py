@@ -14,7 +14,7 @@ from filegrid.protocol.frames import FrameDecoder, Plane
 from filegrid.protocol.wire.frame_pb2 import ROLE_OPERATOR, Frame, Hello, Reply
 from filegrid.protocol.wire.head_pb2 import List, Listing
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FILE, NODE_KIND_FOLDER, Fault, Node
-from tests.net import papers
+from tests.net import pki_fixtures
 
 COMMANDS = json.loads(Path(complete.__file__).with_name("commands.json").read_text())
 
@@ -52,7 +52,7 @@ class Messages(SynchronousTestCase):
 
     def test_marked(self) -> None:
         """The grid is asked, also where an editor has begun its configuration with a mark."""
-        config = papers.folder() / "marked.toml"
+        config = pki_fixtures.folder() / "marked.toml"
         config.write_text(
             '\ufeff[grid]\nid = "g"\nheads = ["h:1"]\n'
             '[tls]\ncertificate = "alice.pem"\nauthority = "ours/ca.pem"\n',

@@ -19,12 +19,12 @@ from filegrid.config.client import load_client
 from filegrid.config.settings import Settings, load
 from filegrid.errors import AlreadyExists, InvalidRequest, NotPermitted
 from filegrid.model import Address, Identity, Role
-from filegrid.net.authority import Authority
-from filegrid.net.credentials import Credentials
+from filegrid.net.pki.authority import Authority
+from filegrid.net.pki.credentials import Credentials
 from filegrid.protocol.wire.joining_pb2 import Enrolled
 from tests.cli.test_main import RunTest
-from tests.net.papers import GRID_ID, folder
-from tests.net.test_invitation import invitation
+from tests.net.pki.test_invitation import invitation
+from tests.net.pki_fixtures import GRID_ID, folder
 
 HEADS = ("10.0.0.1:7101", "10.0.0.2:7101")
 

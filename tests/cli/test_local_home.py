@@ -21,8 +21,8 @@ from filegrid.errors import (
     UnsupportedVersion,
 )
 from filegrid.model import Role
-from filegrid.net.certificates import hosts_of
-from filegrid.net.credentials import Credentials
+from filegrid.net.pki.certificates import hosts_of
+from filegrid.net.pki.credentials import Credentials
 
 SHAPE = Shape(
     heads=1,

@@ -16,7 +16,7 @@ from filegrid.cli.local_home import load_home
 from filegrid.config.client import load_client
 from filegrid.config.settings import load
 from filegrid.model import Identity, Role
-from filegrid.net.credentials import Credentials
+from filegrid.net.pki.credentials import Credentials
 from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import RealDisk
 

@@ -11,9 +11,9 @@ from twisted.internet.task import Clock
 
 from filegrid.errors import GridError, to_fault
 from filegrid.model import Address, Identity, Role
-from filegrid.net.calls import Caller, Method
-from filegrid.net.dial import acceptor
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Caller, Method
+from filegrid.net.rpc.dial import acceptor
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import head_pb2

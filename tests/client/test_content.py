@@ -20,8 +20,8 @@ from filegrid.errors import (
     Unavailable,
 )
 from filegrid.levels import Level
-from filegrid.net import fetching
-from filegrid.net.fetching import fetch_ranges
+from filegrid.net.chunks import read
+from filegrid.net.chunks.read import fetch_ranges
 from filegrid.net.tasks import gather
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -244,7 +244,7 @@ class Together(GridCase):
 
     def test_first_release(self) -> None:
         """Its servers know of one range at a time, and are asked so."""
-        self.patch(fetching, "known_by", lambda hello: Level.FIRST)
+        self.patch(read, "known_by", lambda hello: Level.FIRST)
         self.read_many()
 
     def test_damaged(self) -> None:

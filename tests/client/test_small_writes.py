@@ -15,8 +15,8 @@ from filegrid.client import small_writes
 from filegrid.client.stat import Stat
 from filegrid.errors import IntegrityError, InvalidRequest, NoSpace, Unavailable, from_fault
 from filegrid.model import Address, Chunk, ChunkId, Digest, Role, digest_over
-from filegrid.net import parcels
-from filegrid.net.calls import expect
+from filegrid.net.chunks import write_batch
+from filegrid.net.rpc.calls import expect
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
@@ -121,9 +121,9 @@ class Together(GridCase):
 
     def test_bounded(self) -> None:
         """A parcel has a bounded length; what does not fit goes in the next."""
-        self.patch(parcels, "MAX_BYTES", 2500)
-        self.patch(parcels, "MAX_SAID_BYTES", 300)
-        self.patch(parcels, "MAX_CHUNKS", 4)
+        self.patch(write_batch, "MAX_BYTES", 2500)
+        self.patch(write_batch, "MAX_SAID_BYTES", 300)
+        self.patch(write_batch, "MAX_CHUNKS", 4)
         syncs = self.watch_syncs()
         for length in (1000, 1, 3000):
             syncs.clear()

@@ -13,8 +13,8 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import TestCase
 
 from filegrid.errors import Busy
-from filegrid.net import lending
-from filegrid.net.lending import DescriptorLending
+from filegrid.net.transport import fd_passing
+from filegrid.net.transport.fd_passing import DescriptorLending
 from filegrid.storage.disk import RealDisk, RealFile
 
 
@@ -60,7 +60,7 @@ class LendingTests(TestCase):
 
     async def test_expires(self) -> None:
         """A file that nobody fetches is closed."""
-        with mock.patch.object(lending, "LENT_SECONDS", 0.0):
+        with mock.patch.object(fd_passing, "LENT_SECONDS", 0.0):
             where, token = self.lend()
         with self.assertRaises(OSError):
             await self.borrow(where, bytes(16))  # a turn or two of the reactor
@@ -77,6 +77,6 @@ class LendingTests(TestCase):
 
     def test_bounded(self) -> None:
         """Above a number of files that wait, no more are lent."""
-        with mock.patch.object(lending, "MAX_LENT", 1):
+        with mock.patch.object(fd_passing, "MAX_LENT", 1):
             self.lend()
             self.assertRaises(Busy, self.lend)

@@ -21,8 +21,8 @@ from filegrid.config.known_heads import KnownHeads
 from filegrid.config.schema import write_toml
 from filegrid.errors import Busy, NoSuchPath, NotLeader
 from filegrid.model import Address, Identity, Role
-from filegrid.net.dial import acceptor
-from filegrid.net.tls import TlsNetwork
+from filegrid.net.rpc.dial import acceptor
+from filegrid.net.transport.network import TlsNetwork
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire.values_pb2 import Node
@@ -30,7 +30,7 @@ from filegrid.runtime import Runtime
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.process import SimulatedThreads
 from tests.client.head import Answering, ScriptedHead, World
-from tests.net.papers import GRID_ID, credentials, folder
+from tests.net.pki_fixtures import GRID_ID, credentials, folder
 
 ASKED = STAT, field(PATH, "/a"), NODE
 

@@ -17,8 +17,8 @@ from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.scans import Priority
 from filegrid.head.service import Head
 from filegrid.model import Address, Chunk, Role
-from filegrid.net.dial import DataPool
-from filegrid.net.fetching import fetch_chunks
+from filegrid.net.chunks.read import fetch_chunks
+from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire.chunk_pb2 import ChunkCopy
 from filegrid.simulation.disk import SimulatedFile
 from tests.grid.case import CHUNK, GridCase, content

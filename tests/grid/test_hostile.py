@@ -6,8 +6,8 @@ from filegrid.chunk.load import MAX_TRANSFERS
 from filegrid.errors import InvalidRequest
 from filegrid.hashing import ChunkHasher
 from filegrid.model import MAX_CHUNK_BYTES, Role
-from filegrid.net.dial import dial
-from filegrid.net.link import Link
+from filegrid.net.rpc.dial import dial
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import MAX_CONTROL_BYTES, Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import chunk_pb2, head_pb2, values_pb2

@@ -27,8 +27,8 @@ from filegrid.head.servers import chunk_writer
 from filegrid.head.service import Head
 from filegrid.head.state.schema import Registers
 from filegrid.model import BLOCK_BYTES, Address, Role, digest_of, digest_over
-from filegrid.net import parcels
-from filegrid.net.dial import DataPool
+from filegrid.net.chunks import write_batch
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import values_pb2
 from filegrid.protocol.wire.head_pb2 import OpenedFile
@@ -549,7 +549,7 @@ class Few(InlineCase):
 
     def refuse(self, count: int) -> list[str]:
         """So many servers take nothing from heads; what is sent to the others is noted."""
-        store, sent = parcels.store_together, list[str]()
+        store, sent = write_batch.store_together, list[str]()
         refusing = {one.name for one in self.grid.chunk_servers[:count]}
 
         def refuse(pool: DataPool, address: Address, *rest: Any) -> Any:

@@ -14,10 +14,10 @@ from filegrid.client.joining import enroll, invite
 from filegrid.errors import GridError, InvalidRequest, NotPermitted, WrongGrid
 from filegrid.health.service import HealthNode
 from filegrid.model import Address, Role
-from filegrid.net.authority import Authority
-from filegrid.net.certificates import Key, hosts_of, identity_of, is_chain, to_point
-from filegrid.net.dial import dial
-from filegrid.net.invitation import Invitation
+from filegrid.net.pki.authority import Authority
+from filegrid.net.pki.certificates import Key, hosts_of, identity_of, is_chain, to_point
+from filegrid.net.pki.invitation import Invitation
+from filegrid.net.rpc.dial import dial
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import head_pb2

@@ -21,8 +21,8 @@ from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
 from filegrid.head.state.rights import NOBODY
 from filegrid.head.state.schema import Registers
 from filegrid.model import Role
-from filegrid.net.authority import Authority, identity_of
-from filegrid.net.revoked_list import read_revoked
+from filegrid.net.pki.authority import Authority, identity_of
+from filegrid.net.revocation_list import read_revoked
 from filegrid.protocol.wire import chunk_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.simulation.grid import Machine

@@ -8,7 +8,7 @@ from filegrid.auth.revocations import VALID_BEFORE_SECONDS
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.model import Identity, Role
-from filegrid.net.dial import dial
+from filegrid.net.rpc.dial import dial
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.simulation.disk import SimulatedDisk

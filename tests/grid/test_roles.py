@@ -6,8 +6,8 @@ from google.protobuf.message import Message
 
 from filegrid.errors import NotPermitted
 from filegrid.model import Identity, Role
-from filegrid.net.dial import dial
-from filegrid.net.link import Link
+from filegrid.net.rpc.dial import dial
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import chunk_pb2, election_pb2, head_pb2, replication_pb2, values_pb2

@@ -13,7 +13,7 @@ from filegrid.client.context import Context
 from filegrid.client.source import Source
 from filegrid.errors import NotPermitted, Unavailable
 from filegrid.model import BLOCK_BYTES, Role
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.runtime import Bytes, File, Runtime
 from filegrid.simulation import grid
 from filegrid.simulation.grid import SimulatedGrid

@@ -17,7 +17,7 @@ from filegrid.errors import ContentCollected, TicketRefused, Unavailable, Unsupp
 from filegrid.head import tickets
 from filegrid.head.expiry import Expiry
 from filegrid.model import Address, Chunk, Identity, Role
-from filegrid.net.fetching import fetch_chunks
+from filegrid.net.chunks.read import fetch_chunks
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2

@@ -25,7 +25,7 @@ from filegrid.net.reactor import (
     leave_lookups,
     make_runtime,
 )
-from tests.net.papers import credentials
+from tests.net.pki_fixtures import credentials
 
 PATIENCE_SECONDS = 10.0
 """For a thread that answers in microseconds; only a failing test waits for it."""

@@ -68,10 +68,10 @@ from filegrid.head.state.sight import Sight
 from filegrid.head.state.trash import Trash
 from filegrid.head.state.tree import Tree
 from filegrid.model import ChunkId, Epoch, Identity, SessionId, unique_id
-from filegrid.net.council import Council
-from filegrid.net.dial import DataPool
-from filegrid.net.link import Link
-from filegrid.net.pulse import Pulse
+from filegrid.net.election_driver import Council
+from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.keepalive import Pulse
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire.head_pb2 import OpenedFile, OpenFile
 from filegrid.protocol.wire.history_pb2 import GetHistory, History
 from filegrid.protocol.wire.journal_pb2 import Command

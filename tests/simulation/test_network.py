@@ -8,7 +8,7 @@ from twisted.internet.protocol import Protocol
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.model import Address, Identity, Role
-from filegrid.net.socket_tls import MAX_RESEND_SECONDS
+from filegrid.net.transport.socket_tls import MAX_RESEND_SECONDS
 from filegrid.simulation.clock import SimulatedClock
 from filegrid.simulation.network import SimulatedNetwork
 

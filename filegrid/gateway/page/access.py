@@ -15,7 +15,7 @@ from filegrid.gateway.page.sessions import Users
 from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import HOLDERS, Role
-from filegrid.net.authority import Authority
+from filegrid.net.pki.authority import Authority
 
 
 class Access:

@@ -25,7 +25,7 @@ from filegrid.gateway.page.pieces import Pieces
 from filegrid.gateway.page.sessions import User, Users
 from filegrid.gateway.page.spoken import OWN, asked_texts, told
 from filegrid.http.messages import Answer, Handler, HttpError, Request
-from filegrid.net.authority import Authority
+from filegrid.net.pki.authority import Authority
 
 CHECK_SECONDS = 60.0
 """Between two looks whether the session of a page that stays open is still good."""

@@ -15,7 +15,7 @@ from filegrid.gateway.glance import Glance
 from filegrid.gateway.page.door import Page
 from filegrid.gateway.page.owner import Owner
 from filegrid.http.connection import Connection
-from filegrid.net.authority import Authority
+from filegrid.net.pki.authority import Authority
 
 HOST = "127.0.0.1"
 

@@ -26,7 +26,7 @@ from filegrid.head.state.waiting import Waiting
 from filegrid.head.worker import Worker
 from filegrid.levels import Level
 from filegrid.model import digest_of
-from filegrid.net.parcels import MAX_BYTES, fitting
+from filegrid.net.chunks.write_batch import MAX_BYTES, fitting
 from filegrid.net.tasks import Ends, Tasks, gather
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import StoreChunks

@@ -29,7 +29,7 @@ from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.lru import LruCache
 from filegrid.model import Chunk, ChunkId, ContentId, Digest, part_ends
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Ends, Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import Assemble, Hop, WriteChunk, Written

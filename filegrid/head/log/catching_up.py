@@ -20,7 +20,7 @@ from filegrid.head.log.journal import Journal
 from filegrid.head.state import snapshot
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.schema import read_registers
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Disk, File, Runtime
 from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder

@@ -20,9 +20,9 @@ from google.protobuf.message import Message
 
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, OutdatedDisk
-from filegrid.net.calls import NoService
-from filegrid.net.council import incarnate
-from filegrid.net.link import Link
+from filegrid.net.election_driver import incarnate
+from filegrid.net.rpc.calls import NoService
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
 
 _STORED_FIRST = ("vote", "grant", "coordinator", "renewal")

@@ -25,7 +25,7 @@ from filegrid.errors import GridError, IntegrityError, NoSpace
 from filegrid.head.log.headlog import HeadLog
 from filegrid.head.log.logged import Logged
 from filegrid.head.log.rollback import Facts, RollbackDetector
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.connection import Written
 from filegrid.protocol.frames import embed, tag

@@ -17,8 +17,8 @@ from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.log.headlog import HeadLog
 from filegrid.head.state.view import View
 from filegrid.levels import LATEST, RELEASES, Level, known_by, needed, release_of
-from filegrid.net.council import Council
-from filegrid.net.link import Link
+from filegrid.net.election_driver import Council
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 

@@ -21,7 +21,7 @@ from filegrid.head.state import snapshot
 from filegrid.head.state.nodes import totals
 from filegrid.head.state.schema import ROOT, SECRET, read_registers
 from filegrid.model import OPERATORS
-from filegrid.net.calls import Caller, answers
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.tasks import Tasks, claimed, shielded
 from filegrid.protocol.wire import backup_pb2 as wire
 from filegrid.protocol.wire import frame_pb2

@@ -21,8 +21,8 @@ from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId, Digest, digest_over
-from filegrid.net.dial import DataPool
-from filegrid.net.storing import store_chunk
+from filegrid.net.chunks.write import store_chunk
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2, head_pb2, values_pb2
 from filegrid.protocol.wire import journal_pb2 as journal

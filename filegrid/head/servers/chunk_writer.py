@@ -16,8 +16,8 @@ from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.levels import Level, known_by
 from filegrid.model import Address, Chunk, ChunkId, Digest
-from filegrid.net.dial import DataPool
-from filegrid.net.parcels import store_together
+from filegrid.net.chunks.write_batch import store_together
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin, Hop, StoreChunks, WriteChunk, Written
 from filegrid.protocol.wire.values_pb2 import SPREAD_HOST, Spread

@@ -21,8 +21,8 @@ from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.worker import Worker
-from filegrid.net.council import Council
-from filegrid.net.link import Link
+from filegrid.net.election_driver import Council
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.wire import chunk_pb2
 from filegrid.protocol.wire import replication_pb2 as wire

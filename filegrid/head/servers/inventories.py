@@ -14,7 +14,7 @@ from filegrid.errors import GridError
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.server import Server
 from filegrid.model import Chunk
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Runtime
 

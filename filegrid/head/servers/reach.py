@@ -22,7 +22,7 @@ from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.server import Server
 from filegrid.head.worker import Worker
 from filegrid.model import Address
-from filegrid.net.dial import DataPool
+from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Runtime

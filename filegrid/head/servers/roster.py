@@ -24,8 +24,8 @@ from filegrid.head.servers.server import Server
 from filegrid.head.servers.suspicion import Suspicion
 from filegrid.head.state.view import RegisteredServer, Standing
 from filegrid.model import CHUNK_SERVERS, Chunk
-from filegrid.net.calls import Caller, answers
-from filegrid.net.link import Link
+from filegrid.net.rpc.calls import Caller, answers
+from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import chunk_pb2 as wire
 
 

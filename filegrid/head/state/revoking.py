@@ -27,7 +27,7 @@ MAX_REVOKED = 10_000
 """Every node has the list, and asks for it as one frame."""
 
 NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}")
-"""As certificates have them (:mod:`filegrid.net.certificates`)."""
+"""As certificates have them (:mod:`filegrid.net.pki.certificates`)."""
 
 _LIST = "SELECT name, until FROM revoked ORDER BY name"
 _COUNT = "SELECT count(*) FROM revoked"

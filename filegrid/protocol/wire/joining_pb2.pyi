@@ -20,7 +20,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Delegate(_message.Message):
-    """How machines come to certificates: filegrid/net/invitation.py has what an invitation is.
+    """How machines come to certificates: filegrid/net/pki/invitation.py has what an invitation is.
     Certificates are X.509, in DER; public keys are compressed points of P-256.
 
     To the leader, from an operator, and a command of the log: from now on heads may sign.

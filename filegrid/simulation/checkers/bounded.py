@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from filegrid.chunk.service import ChunkServer
-from filegrid.net.dial import IDLE_SECONDS
+from filegrid.net.rpc.dial import IDLE_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:

@@ -11,7 +11,7 @@ from filegrid.election.messages import Election, LeaseGrant, LogPosition, Messag
 from filegrid.errors import GridError, OutdatedDisk, Unavailable
 from filegrid.head.log.rollback import Facts, RollbackDetector
 from filegrid.model import Identity, Role
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import frame_pb2
 
 

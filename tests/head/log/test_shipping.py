@@ -22,7 +22,7 @@ from filegrid.head.log.logged import Logged
 from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.log.shipping import Shipping, committed
 from filegrid.head.state.namespace import Namespace
-from filegrid.net.link import Link
+from filegrid.net.rpc.link import Link
 from filegrid.protocol.connection import Written
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.replication_pb2 import Appended, AppendEntries

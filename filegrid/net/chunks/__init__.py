@@ -1,0 +1,1 @@
+"""Requests that write chunks to chunk servers and read them back."""

@@ -1,0 +1,1 @@
+"""The grid's certificate authority, certificates, credentials and invitations."""

@@ -1,0 +1,1 @@
+"""Remote calls over TLS connections: links, dispatch, flow control and dialling."""

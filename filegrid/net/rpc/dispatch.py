@@ -1,0 +1,125 @@
+"""The calls of a peer, and the coroutines that answer them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from google.protobuf.message import Message
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.logger import Logger
+
+from filegrid.errors import Cancelled, GridError, InternalError, NotPermitted
+from filegrid.model import Identity, Role
+from filegrid.monitoring.tracer import Tracer
+from filegrid.net.rpc.calls import Caller, Method, Service, Sink
+from filegrid.net.tasks import begun
+from filegrid.protocol.connection import CallReceived, DataReceived
+from filegrid.protocol.wire.trace_pb2 import Spent
+from filegrid.trace import Trace, enter, leave
+
+if TYPE_CHECKING:
+    from filegrid.net.rpc.link import Link
+
+_log = Logger()
+
+
+class Reply(Protocol):
+    def __call__(self, call_id: int, outcome: Message | GridError, spent: Spent | None) -> None: ...
+
+
+class Answering:
+    """Of one link.
+
+    :param reply: sends the outcome of a call.
+    """
+
+    def __init__(self, link: Link, service: Service, reply: Reply, tracer: Tracer) -> None:
+        self._link = link
+        self._tracer = tracer
+        self._service = service
+        self._reply = reply
+        self._working: dict[int, Deferred[None]] = {}
+        self._sinks: dict[int, Sink] = {}
+
+    def __len__(self) -> int:
+        return len(self._working)
+
+    def begin(self, event: CallReceived) -> None:
+        call, trace = event.call, None
+        if call.trace_id:
+            trace = Trace(call.trace_id, self._tracer.now, call.wants_spent)
+        token = enter(trace)  # also None: it may come while another request is worked on
+        work = begun(self._answer(event, trace))
+        leave(token)
+        if work is not None and not work.called:
+            self._working[event.call.id] = work
+            work.addBoth(self._ended, event.call.id)
+
+    def _ended(self, _: object, call_id: int) -> None:
+        self._working.pop(call_id, None)
+
+    async def _answer(self, event: CallReceived, trace: Trace | None) -> None:
+        peer, tracer = self._link.peer, self._tracer
+        began_at = trace.began_at if trace is not None else tracer.now()
+        outcome: Message | GridError
+        try:
+            method = self._service.methods.get(event.method)
+            if method is None or peer.role not in method.roles:
+                raise _not_permitted(peer, event.method, method)
+            outcome = await method.handle(Caller(self._link, peer, event.call), event.request)
+        except GridError as error:
+            outcome = error
+        except CancelledError:
+            outcome = Cancelled("the call was cancelled", str(peer))
+        except Exception:
+            _log.failure("{method} of {peer} failed", method=event.method, peer=peer)
+            outcome = InternalError(f"{event.method} failed", advice="the node's log tells why")
+        self._sinks.pop(event.call.id, None)
+        seconds = tracer.now() - began_at
+        tracer.calls.add(seconds, event.method)
+        spent = tracer.end(trace, seconds, event.method, peer) if trace is not None else None
+        self._reply(event.call.id, outcome, spent)
+
+    # What comes with a call.
+
+    def receive_into(self, call_id: int, sink: Sink) -> None:
+        self._sinks[call_id] = sink
+
+    def data_received(self, data: DataReceived) -> None:
+        sink = self._sinks.get(data.call_id)
+        if sink is not None:
+            sink.data_received(data)
+        # Otherwise the transfer was cancelled or has failed, and its last pieces crossed the news.
+
+    @property
+    def held(self) -> bool:
+        """Whether this end holds what comes for one of them."""
+        return any(sink.held for sink in self._sinks.values())
+
+    # How they end early.
+
+    def cancel(self, call_id: int) -> None:
+        """The peer waits for it no more."""
+        self._lose_sink(call_id, Cancelled("the caller took the request back"))
+        work = self._working.get(call_id)
+        if work is not None:
+            work.cancel()
+
+    def end(self, error: GridError) -> None:
+        """The link is lost, and nobody waits for any of them."""
+        for call_id in list(self._sinks):
+            self._lose_sink(call_id, error)
+        for work in list(self._working.values()):
+            work.cancel()
+
+    def _lose_sink(self, call_id: int, error: GridError) -> None:
+        sink = self._sinks.pop(call_id, None)
+        if sink is not None:
+            sink.data_lost(error)
+
+
+def _not_permitted(peer: Identity, name: str, method: Method | None) -> NotPermitted:
+    advice = "use one whose role does"
+    if method is not None and Role.OPERATOR in method.roles:
+        advice = "use an operator's, as with --grid operator.toml"
+    return NotPermitted(f"the certificate of {peer} does not open {name}", advice=advice)

@@ -1,0 +1,65 @@
+"""Which service answers which request, and for whom."""
+
+from __future__ import annotations
+
+from google.protobuf.message import Message
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.chunk.service import ChunkServer
+from filegrid.chunk.transfers import Transfers
+from filegrid.head.recovery.backups import Backups
+from filegrid.head.revoked import Revoked
+from filegrid.head.routing import ANSWERED_BY_LEADERS
+from filegrid.head.servers.roster import Roster
+from filegrid.head.service import Head
+from filegrid.head.standby import Standby
+from filegrid.head.verdicts import HealthVerdicts
+from filegrid.health.service import HealthNode
+from filegrid.model import CLIENTS
+from filegrid.net.rpc.calls import Caller, answered_by, answers, methods_of
+from filegrid.protocol.wire import frame_pb2, head_pb2
+
+HEAD = (Head, Backups, HealthVerdicts, Revoked, Roster, Standby, *ANSWERED_BY_LEADERS)
+CHUNK_SERVER = (ChunkServer, Transfers)
+
+
+class Echo:
+    @answers(CLIENTS, head_pb2.Stat, head_pb2.List)
+    async def look(self, caller: Caller, request: Message) -> frame_pb2.Done:
+        return frame_pb2.Done()
+
+    async def look_away(self) -> None:
+        pass
+
+
+class LaterEcho(Echo):
+    async def look(self, caller: Caller, request: Message) -> frame_pb2.Done:
+        return await super().look(caller, request)
+
+
+class Answers(SynchronousTestCase):
+    def test_marked(self) -> None:
+        """What is marked is answered under the name of the request's field, for its roles."""
+        self.assertEqual(answered_by(Echo), {"stat": CLIENTS, "list": CLIENTS})
+        methods = methods_of(Echo())
+        self.assertEqual({name: one.roles for name, one in methods.items()}, answered_by(Echo))
+
+    def test_inherited(self) -> None:
+        """A subclass answers what its base does, by its own methods where it has them."""
+        later = LaterEcho()
+        self.assertEqual(answered_by(LaterEcho), answered_by(Echo))
+        self.assertEqual(methods_of(later)["stat"].handle, later.look)
+
+    def test_all(self) -> None:
+        """Every request of the protocol is answered by some node."""
+        parts = (*HEAD, *CHUNK_SERVER, HealthNode)
+        answered = {name for part in parts for name in answered_by(part)}
+        fields = frame_pb2.Call.DESCRIPTOR.oneofs_by_name["request"].fields
+        self.assertEqual(answered, {field.name for field in fields})
+
+    def test_once(self) -> None:
+        """No two parts of one service answer the same."""
+        for parts in (HEAD, (Transfers,), (ChunkServer,), (HealthNode,)):
+            names = [name for part in parts for name in answered_by(part)]
+            twice = {name for name in names if names.count(name) > 1}
+            self.assertLessEqual(twice, {"get_status"})  # any head, by asking the leader
