@@ -27,8 +27,8 @@ import filegrid
 from benchmarks.measuring import local_grid, pids_of, report, spreads, told
 from benchmarks.random_reads import without_short_circuit
 from benchmarks.small_files import FILE_BYTES, ONE_AT_A_TIME_SHARE, Operation, measure
-from filegrid.client.content import Content
 from filegrid.client.grid import GridClient
+from filegrid.client.read.content import Content
 from filegrid.client.tree import Report, upload_folder
 from filegrid.errors import GridError
 from filegrid.model import BLOCK_BYTES

@@ -41,8 +41,8 @@ from benchmarks.measuring import (
 )
 from benchmarks.small_files import many
 from filegrid.cli.local_grid import LocalGrid
-from filegrid.client.content import Content
 from filegrid.client.grid import GridClient
+from filegrid.client.read.content import Content
 from filegrid.config.client import load_client
 from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import Figures

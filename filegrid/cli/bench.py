@@ -27,7 +27,7 @@ def bench(mib: int, reads: int, files: int, in_flight: int, as_json: bool) -> No
     names are made, looked up, listed, renamed and removed. All of it is in a folder of its own,
     /.bench-..., which is removed in the end. The file that is put lies in TMPDIR meanwhile.
     """
-    from filegrid.client.bench import Amount, Bench
+    from filegrid.client.tools.bench import Amount, Bench
 
     amount = Amount(mib=mib, reads=reads, files=files, in_flight=in_flight)
     with open_grid() as grid:

@@ -18,7 +18,7 @@ from filegrid.errors import IntegrityError, Unavailable
 
 if TYPE_CHECKING:
     from filegrid.client.blocking import Grid
-    from filegrid.client.check import Finding, Summary
+    from filegrid.client.tools.fsck import Finding, Summary
 
 _SERVER_TITLES = (
     *("chunk server", "state", "rack", "address"),
@@ -167,7 +167,7 @@ def work_line(work: dict[str, Any]) -> str:
 
 
 def event_line(event: dict[str, Any]) -> str:
-    from filegrid.client.status import event_text
+    from filegrid.client.admin.status import event_text
 
     evidence = "; ".join(f"{name}: {why}" for name, why in event["evidence"].items())
     text = shown(event_text(event))
@@ -216,7 +216,7 @@ def fsck(ctx: click.Context, path: str, verify: bool, as_json: bool) -> None:
     replicas are too few or cannot be reached. Corrupt replicas that --verify finds are made anew
     by the grid. What is in the trash it leaves to scrubbing.
     """
-    from filegrid.client.check import Checker
+    from filegrid.client.tools.fsck import Checker
 
     findings: list[Finding] = []
 
@@ -251,7 +251,7 @@ def finding_line(finding: Finding) -> str:
 
 
 def fsck_document(summary: Summary, findings: list[Finding], ok: bool) -> dict[str, Any]:
-    from filegrid.client.check import Trouble
+    from filegrid.client.tools.fsck import Trouble
 
     document: dict[str, Any] = {
         "checked_files": summary.files,
@@ -276,7 +276,7 @@ def show_summary(summary: Summary, ok: bool, verify: bool) -> None:
 
 
 def fsck_code(summary: Summary) -> int:
-    from filegrid.client.check import Trouble
+    from filegrid.client.tools.fsck import Trouble
 
     lost = summary.troubles.keys() & {Trouble.CORRUPT, Trouble.MISSING}
     return IntegrityError.exit_code if lost else DAMAGED

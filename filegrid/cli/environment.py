@@ -73,7 +73,7 @@ def _known_key(grid: LocalGrid) -> tuple[str, str] | None:
 
 
 async def _make_key(operator: GridClient) -> Key:
-    from filegrid.client.conditions import need
+    from filegrid.client.rpc.feature_gates import need
     from filegrid.levels import Level
 
     await need(operator.access.session, Level.RIGHTS)  # the heads of a new grid agree on it soon

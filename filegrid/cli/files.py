@@ -90,7 +90,7 @@ def digest(invocation: Invocation, local: Path, chunk_bytes: int | None, as_json
 
     No grid is asked.
     """
-    from filegrid.client.local import local_errors
+    from filegrid.client.local.streams import local_errors
     from filegrid.hashing import file_digest
 
     chunk_bytes = chunk_bytes or configured_chunk_bytes(invocation)

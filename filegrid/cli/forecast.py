@@ -81,7 +81,7 @@ def repair_line(repair: dict[str, Any]) -> str:
 @as_json
 def explain(path: str, as_json: bool) -> None:
     """Show where each chunk of a file is stored, why there, and which failures it survives."""
-    from filegrid.client.explain import explain as explained
+    from filegrid.client.tools.explain import explain as explained
 
     with open_grid() as grid:
         found = grid.runner.run(lambda: explained(grid.client, path))

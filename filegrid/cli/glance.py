@@ -97,7 +97,7 @@ class Glance:
             yield from page
 
     def _page(self, path: str, after: str) -> tuple[list[Stat], str | None]:
-        """As :meth:`~filegrid.client.naming.Names.list_page`."""
+        """As :meth:`~filegrid.client.namespace.Names.list_page`."""
         try:
             found = self._ask(LIST, list_request(path, after), LISTING)
         except Unusual:

@@ -36,7 +36,7 @@ def invite(role: str, name: str, lasts_seconds: float, home: Path | None) -> Non
 
     Whoever has that line can join in the given ROLE and under this name. For operators only.
     """
-    from filegrid.client.joining import invite
+    from filegrid.client.tools.enrollment import invite
 
     authority = find_authority(home, click.get_current_context().ensure_object(Invocation))
     with open_grid() as grid:

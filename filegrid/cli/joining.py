@@ -117,7 +117,7 @@ def create(name: str, home: Path, address: str, settings: tuple[str, ...]) -> No
 
 def _enroll(invitation: Invitation, joined: JoinedHome) -> Enrolled:
     """Ask the grid with the invitation's own certificate, which is gone with the folder."""
-    from filegrid.client.joining import enroll
+    from filegrid.client.tools.enrollment import enroll
 
     with TemporaryDirectory() as folder:
         config = Path(folder) / "grid.toml"

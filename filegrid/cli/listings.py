@@ -155,7 +155,7 @@ def stat(path: str, as_json: bool) -> None:
 
 def chunks_document(grid: Grid, found: Stat) -> list[dict[str, Any]]:
     """The chunks of a file, and of each replica where it lies, as its own server says."""
-    from filegrid.client.check import inspect_file
+    from filegrid.client.tools.fsck import inspect_file
 
     return [
         {

@@ -38,7 +38,7 @@ def page(port: int, home: Path | None, no_browser: bool) -> None:
     The page that gateways have, for you alone, and with your own certificate: an operator makes
     keys and invitations there, too. Whoever has its address can do what you can.
     """
-    from filegrid.client.runner import ReactorThread
+    from filegrid.client.core.runner import ReactorThread
     from filegrid.gateway.page.local import LocalPage
 
     authority = find_authority(home, click.get_current_context().ensure_object(Invocation))

@@ -31,7 +31,7 @@ def revoke(name: str, home: Path | None, lose_server: bool) -> None:
     Within seconds no node answers them, and their connections are closed. One that is issued
     afterwards for the same NAME opens again. Needs an operator's certificate, of another name.
     """
-    from filegrid.client.joining import revoke as end_certificates
+    from filegrid.client.tools.enrollment import revoke as end_certificates
 
     authority = find_authority(home, click.get_current_context().ensure_object(Invocation))
     with open_grid() as grid:

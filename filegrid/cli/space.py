@@ -12,7 +12,7 @@ from filegrid.cli.output import human_bytes, print_json, shown
 
 if TYPE_CHECKING:
     from filegrid.client.grid import GridClient
-    from filegrid.client.space import Weighed
+    from filegrid.client.tools.disk_usage import Weighed
 
 _BYTES = ("capacity_bytes", "chunk_bytes", "other_bytes", "free_bytes")
 
@@ -26,7 +26,7 @@ def df(as_json: bool) -> None:
     Files, what is in the trash and what was removed are counted once; the chunk servers hold as
     many replicas of it as the files want.
     """
-    from filegrid.client.space import space
+    from filegrid.client.tools.disk_usage import space
 
     with open_grid() as grid:
         found = grid.runner.run(lambda: space(grid.client))
@@ -78,7 +78,7 @@ def du(path: str, depth: int, human: bool, as_json: bool) -> None:
 
     What is in the trash is not in any folder: see 'filegrid df'.
     """
-    from filegrid.client.walking import usage
+    from filegrid.client.transfer_report import usage
 
     size = human_bytes if human else str
     with open_grid() as grid:
@@ -110,7 +110,7 @@ def du(path: str, depth: int, human: bool, as_json: bool) -> None:
 
 
 async def _entries(client: GridClient, path: str, depth: int) -> list[Weighed]:
-    from filegrid.client.space import weigh
+    from filegrid.client.tools.disk_usage import weigh
 
     if not depth or not (await client.stat(path)).is_folder:
         return []

@@ -20,7 +20,7 @@ LEAST_SHARE = 0.01
 def traced(grid: Grid) -> Grid:
     """The same; when the command ends, it tells where the time went that it used this."""
     from filegrid.client.blocking import Grid
-    from filegrid.client.tracing import TracedRunner
+    from filegrid.client.core.tracing import TracedRunner
 
     trace = grid.client.access.runtime.tracer.begin(wants_all=True)
 

@@ -126,7 +126,7 @@ def pairs(texts: tuple[str, ...]) -> dict[str, str]:
 
 def has_same_bytes(grid: Grid, local: Path, path: str) -> bool:
     """Return whether `local` and `path` are both regular files with the same digest."""
-    from filegrid.client.comparing import is_same
+    from filegrid.client.local.compare import is_same
 
     try:
         stat = grid.stat(path)
@@ -138,8 +138,8 @@ def has_same_bytes(grid: Grid, local: Path, path: str) -> bool:
 
 
 def put_one(grid: Grid, local: Path, target: str, **choices: Any) -> None:
-    from filegrid.client.local import local_errors
-    from filegrid.client.local_source import is_stream
+    from filegrid.client.local.source import is_stream
+    from filegrid.client.local.streams import local_errors
 
     if local == STDIO:
         put_stream(grid, standard_input(), target, **choices)
@@ -206,7 +206,7 @@ def get(paths: tuple[str, ...], local: Path, recursive: bool, force: bool, check
             work = partial(download_folder, grid.client, path, local)
             transfer(grid, path, work, overwrite=force, checksum=checksum)
             return
-        from filegrid.client.local_source import is_stream
+        from filegrid.client.local.source import is_stream
         from filegrid.client.sync.names import local_name
 
         target = local / local_name(found.name) if local.is_dir() else local

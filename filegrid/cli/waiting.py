@@ -34,7 +34,7 @@ def tell(grid: Grid) -> None:
 
 async def tell_of_waiting(client: GridClient) -> None:
     """Say what keeps the grid from answering, where anything does."""
-    from filegrid.client.patience import Patience
+    from filegrid.client.core.retry import Patience
     from filegrid.protocol.wire import head_pb2
 
     runtime, session = client.access.runtime, client.access.session

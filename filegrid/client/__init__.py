@@ -10,81 +10,81 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 _MODULE_OF = {
-    "Accounts": "filegrid.client.accounts",
-    "AnyPath": "filegrid.client.paths",
+    "Accounts": "filegrid.client.admin.accounts",
+    "AnyPath": "filegrid.client.core.paths",
     "Attributes": "filegrid.protocol.wire.values_pb2",
-    "BackedUp": "filegrid.client.backup",
-    "BatchWriter": "filegrid.client.batch_writer",
+    "BackedUp": "filegrid.client.admin.backup",
+    "BatchWriter": "filegrid.client.write.batch_writer",
     "BlockingWatch": "filegrid.client.watch",
-    "Capacity": "filegrid.client.capacity",
+    "Capacity": "filegrid.client.admin.capacity",
     "Change": "filegrid.client.watch",
-    "Content": "filegrid.client.content",
-    "FILES_IN_FLIGHT": "filegrid.client.walking",
+    "Content": "filegrid.client.read.content",
+    "FILES_IN_FLIGHT": "filegrid.client.transfer_report",
     "FileClient": "filegrid.client.file_client",
-    "FileEditor": "filegrid.client.editor",
-    "FileWriter": "filegrid.client.writer",
+    "FileEditor": "filegrid.client.edit.editor",
+    "FileWriter": "filegrid.client.write.writer",
     "FolderPolicy": "filegrid.client.stat",
-    "Grant": "filegrid.client.grants",
+    "Grant": "filegrid.client.admin.grants",
     "Grid": "filegrid.client.blocking",
     "GridClient": "filegrid.client.grid",
     "GridEditor": "filegrid.client.file",
     "GridReader": "filegrid.client.file",
-    "GridSettings": "filegrid.client.supervision",
+    "GridSettings": "filegrid.client.admin.operations",
     "GridWriter": "filegrid.client.file",
     "KeyPage": "filegrid.client.stat",
-    "MAX_BUFFERED_BYTES": "filegrid.client.write_policy",
+    "MAX_BUFFERED_BYTES": "filegrid.client.write.policy",
     "NANOSECONDS": "filegrid.client.stat",
-    "NewFile": "filegrid.client.batch_writer",
-    "Reader": "filegrid.client.reader",
-    "Runner": "filegrid.client.runner",
-    "SEGMENT_BYTES": "filegrid.client.reader",
-    "Share": "filegrid.client.shares",
+    "NewFile": "filegrid.client.write.batch_writer",
+    "Reader": "filegrid.client.read.reader",
+    "Runner": "filegrid.client.core.runner",
+    "SEGMENT_BYTES": "filegrid.client.read.reader",
+    "Share": "filegrid.client.admin.shares",
     "Stat": "filegrid.client.stat",
-    "StreamUpload": "filegrid.client.upload",
+    "StreamUpload": "filegrid.client.write.upload",
     "Synced": "filegrid.client.sync.transfer",
     "Trashed": "filegrid.client.stat",
     "Watch": "filegrid.client.watch",
-    "Window": "filegrid.client.window",
-    "Work": "filegrid.client.runner",
+    "Window": "filegrid.client.core.window",
+    "Work": "filegrid.client.core.runner",
     "connect": "filegrid.client.blocking",
-    "event_text": "filegrid.client.status",
-    "findable": "filegrid.client.paths",
-    "good_replicas": "filegrid.client.check",
-    "invite": "filegrid.client.joining",
-    "normal": "filegrid.client.paths",
-    "revoke": "filegrid.client.joining",
-    "text_of": "filegrid.client.paths",
-    "visit_all": "filegrid.client.walking",
+    "event_text": "filegrid.client.admin.status",
+    "findable": "filegrid.client.core.paths",
+    "good_replicas": "filegrid.client.tools.fsck",
+    "invite": "filegrid.client.tools.enrollment",
+    "normal": "filegrid.client.core.paths",
+    "revoke": "filegrid.client.tools.enrollment",
+    "text_of": "filegrid.client.core.paths",
+    "visit_all": "filegrid.client.transfer_report",
 }
 
 if TYPE_CHECKING:
-    from filegrid.client.accounts import Accounts
-    from filegrid.client.backup import BackedUp
-    from filegrid.client.batch_writer import BatchWriter, NewFile
+    from filegrid.client.admin.accounts import Accounts
+    from filegrid.client.admin.backup import BackedUp
+    from filegrid.client.admin.capacity import Capacity
+    from filegrid.client.admin.grants import Grant
+    from filegrid.client.admin.operations import GridSettings
+    from filegrid.client.admin.shares import Share
+    from filegrid.client.admin.status import event_text
     from filegrid.client.blocking import Grid, connect
-    from filegrid.client.capacity import Capacity
-    from filegrid.client.check import good_replicas
-    from filegrid.client.content import Content
-    from filegrid.client.editor import FileEditor
+    from filegrid.client.core.paths import AnyPath, findable, normal, text_of
+    from filegrid.client.core.runner import Runner, Work
+    from filegrid.client.core.window import Window
+    from filegrid.client.edit.editor import FileEditor
     from filegrid.client.file import GridEditor, GridReader, GridWriter
     from filegrid.client.file_client import FileClient
-    from filegrid.client.grants import Grant
     from filegrid.client.grid import GridClient
-    from filegrid.client.joining import invite, revoke
-    from filegrid.client.paths import AnyPath, findable, normal, text_of
-    from filegrid.client.reader import SEGMENT_BYTES, Reader
-    from filegrid.client.runner import Runner, Work
-    from filegrid.client.shares import Share
+    from filegrid.client.read.content import Content
+    from filegrid.client.read.reader import SEGMENT_BYTES, Reader
     from filegrid.client.stat import NANOSECONDS, FolderPolicy, KeyPage, Stat, Trashed
-    from filegrid.client.status import event_text
-    from filegrid.client.supervision import GridSettings
     from filegrid.client.sync.transfer import Synced
-    from filegrid.client.upload import StreamUpload
-    from filegrid.client.walking import FILES_IN_FLIGHT, visit_all
+    from filegrid.client.tools.enrollment import invite, revoke
+    from filegrid.client.tools.fsck import good_replicas
+    from filegrid.client.transfer_report import FILES_IN_FLIGHT, visit_all
     from filegrid.client.watch import BlockingWatch, Change, Watch
-    from filegrid.client.window import Window
-    from filegrid.client.write_policy import MAX_BUFFERED_BYTES
-    from filegrid.client.writer import FileWriter
+    from filegrid.client.write.batch_writer import BatchWriter, NewFile
+    from filegrid.client.write.policy import MAX_BUFFERED_BYTES
+    from filegrid.client.write.upload import StreamUpload
+    from filegrid.client.write.writer import FileWriter
     from filegrid.protocol.wire.values_pb2 import Attributes
 else:
 

@@ -9,18 +9,18 @@ from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, BinaryIO, Literal, overload
 
-from filegrid.client.backup import BackedUp
-from filegrid.client.capacity import Capacity
-from filegrid.client.content import Content
+from filegrid.client.admin.backup import BackedUp
+from filegrid.client.admin.capacity import Capacity
+from filegrid.client.admin.grants import Grant
+from filegrid.client.admin.shares import WEEK_SECONDS, Share
+from filegrid.client.core.paths import AnyPath, text_of
+from filegrid.client.core.runner import ReactorThread, Runner
 from filegrid.client.file import GridEditor, GridReader, GridWriter
-from filegrid.client.grants import Grant
 from filegrid.client.grid import GridClient, Mode
-from filegrid.client.local import local_errors, read_piece, write_all
-from filegrid.client.local_source import is_stream
-from filegrid.client.paths import AnyPath, text_of
-from filegrid.client.reader import Reader
-from filegrid.client.runner import ReactorThread, Runner
-from filegrid.client.shares import WEEK_SECONDS, Share
+from filegrid.client.local.source import is_stream
+from filegrid.client.local.streams import local_errors, read_piece, write_all
+from filegrid.client.read.content import Content
+from filegrid.client.read.reader import Reader
 from filegrid.client.stat import FolderPolicy, KeyPage, Stat, Trashed
 from filegrid.client.walk import Walk
 from filegrid.client.watch import BlockingWatch, Change

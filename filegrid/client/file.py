@@ -13,12 +13,12 @@ from types import TracebackType
 from typing import Any
 from weakref import WeakSet
 
-from filegrid.client.content import Content
-from filegrid.client.editor import FileEditor
-from filegrid.client.payload import flat
-from filegrid.client.runner import Runner
+from filegrid.client.core.runner import Runner
+from filegrid.client.edit.editor import FileEditor
+from filegrid.client.local.payload import flat
+from filegrid.client.read.content import Content
 from filegrid.client.stat import Stat
-from filegrid.client.upload import StreamUpload
+from filegrid.client.write.upload import StreamUpload
 from filegrid.model import BLOCK_BYTES
 
 _NEWLINE = ord("\n")

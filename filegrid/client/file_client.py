@@ -8,20 +8,20 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Literal, TypeAlias, overload
 
-from filegrid.client import download
-from filegrid.client.attributes import of_words
-from filegrid.client.batch_writer import BatchWriter
-from filegrid.client.content import Content, open_content
-from filegrid.client.copying import copy_folder
-from filegrid.client.editor import FileEditor
-from filegrid.client.joint import Joint
-from filegrid.client.naming import Names
-from filegrid.client.paths import AnyPath, findable, normal
-from filegrid.client.saving import Saves
+from filegrid.client.admin.operations import Supervision
+from filegrid.client.copy_tree import copy_folder
+from filegrid.client.core.attributes import of_words
+from filegrid.client.core.paths import AnyPath, findable, normal
+from filegrid.client.edit.editor import FileEditor
+from filegrid.client.local.save_batches import Saves
+from filegrid.client.namespace import Names
+from filegrid.client.read import download
+from filegrid.client.read.content import Content, open_content
 from filegrid.client.stat import Stat
-from filegrid.client.supervision import Supervision
-from filegrid.client.upload import StreamUpload
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.batch_writer import BatchWriter
+from filegrid.client.write.concat import Joint
+from filegrid.client.write.upload import StreamUpload
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import GridError, InvalidRequest
 from filegrid.runtime import Bytes, Runtime
 

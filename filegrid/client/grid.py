@@ -9,18 +9,18 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from filegrid.client.accounts import Accounts
-from filegrid.client.avoided import Avoided
-from filegrid.client.awake import AwakeClock
-from filegrid.client.context import Context
-from filegrid.client.digests import DigestCache
+from filegrid.client.admin.accounts import Accounts
+from filegrid.client.core.awake_clock import AwakeClock
+from filegrid.client.core.tracing import traced
 from filegrid.client.file_client import FileClient
 from filegrid.client.file_client import Mode as Mode
-from filegrid.client.key_session import KeySession
-from filegrid.client.nearness import Nearness
-from filegrid.client.session import GOODBYE_SECONDS, Session
-from filegrid.client.short_circuit import ShortCircuit
-from filegrid.client.tracing import traced
+from filegrid.client.rpc.key_session import KeySession
+from filegrid.client.rpc.session import GOODBYE_SECONDS, Session
+from filegrid.client.servers.backoff import Avoided
+from filegrid.client.servers.context import Context
+from filegrid.client.servers.digest_cache import DigestCache
+from filegrid.client.servers.proximity import Nearness
+from filegrid.client.servers.short_circuit import ShortCircuit
 from filegrid.config.client import find_client_config, load_client
 from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import GridError, InvalidRequest, WrongGrid

@@ -1,9 +1,9 @@
 """Whole folders, up, down and within the grid: many files in flight, since most files are small."""
 
-from filegrid.client.copying import copy_folder
+from filegrid.client.copy_tree import copy_folder
 from filegrid.client.sync.downloads import download_folder, download_into
 from filegrid.client.sync.uploads import upload_folder, upload_into
-from filegrid.client.walking import Report, Usage, usage
+from filegrid.client.transfer_report import Report, Usage, usage
 
 __all__ = [
     "Report",

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.paths import AnyPath
+from filegrid.client.core.paths import AnyPath
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath, NotAFolder
 
@@ -26,7 +26,7 @@ class _Place(NamedTuple):
 class Walk:
     """Each folder comes before what is in it. One that is removed meanwhile is passed over.
 
-    :param list_page: as of :meth:`~filegrid.client.naming.Names.list_page`.
+    :param list_page: as of :meth:`~filegrid.client.namespace.Names.list_page`.
     """
 
     def __init__(

@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Generator
 from typing import Any, NamedTuple
 
-from filegrid.client.runner import Runner
-from filegrid.client.session import Session
+from filegrid.client.core.runner import Runner
+from filegrid.client.rpc.session import Session
 from filegrid.client.stat import MILLISECONDS
 from filegrid.errors import InvalidRequest
 from filegrid.protocol.wire import history_pb2 as wire

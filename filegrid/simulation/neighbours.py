@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterator
 from typing import Any
 
-from filegrid.client.conditions import knows
+from filegrid.client.rpc.feature_gates import knows
 from filegrid.errors import (
     AlreadyExists,
     ContentCollected,

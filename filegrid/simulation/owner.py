@@ -6,7 +6,7 @@ what it said: once an answer stays out it leaves the file alone for good.
 
 from __future__ import annotations
 
-from filegrid.client.conditions import knows
+from filegrid.client.rpc.feature_gates import knows
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
 from filegrid.levels import Level

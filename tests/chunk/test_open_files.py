@@ -12,7 +12,7 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.open_files import IDLE_SECONDS, MAX_OPEN, OpenFiles
 from filegrid.chunk.reader import ChunkReader
 from filegrid.chunk.service import ChunkServer
-from filegrid.client.content import Content
+from filegrid.client.read.content import Content
 from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, Digest, SessionId, unique_id
 from filegrid.simulation.disk import SimulatedDisk
 from tests.grid.case import CHUNK, GridCase, content

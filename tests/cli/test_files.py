@@ -494,8 +494,8 @@ class Condition(CommandCase):
 
     def test_status_without_leader(self) -> None:
         """With no leader, leader is null and the exit code 5, and warnings are for people."""
-        from filegrid.client import supervision as module
-        from filegrid.client.status import status_document
+        from filegrid.client.admin import operations as module
+        from filegrid.client.admin.status import status_document
         from filegrid.protocol.wire import head_pb2
 
         def leaderless(status: head_pb2.Status) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from typing import TypeVar
 from twisted.internet.defer import Deferred
 
 from filegrid.client.blocking import Grid
-from filegrid.client.runner import Work
+from filegrid.client.core.runner import Work
 from filegrid.simulation.grid import SimulatedGrid
 from tests.grid.case import GridCase
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class SimulatedRunner:
-    """:class:`filegrid.client.runner.Runner`."""
+    """:class:`filegrid.client.core.runner.Runner`."""
 
     def __init__(self, grid: SimulatedGrid) -> None:
         self._grid = grid

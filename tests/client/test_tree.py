@@ -9,10 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from filegrid.client import naming
-from filegrid.client.local_target import LocalTarget
+from filegrid.client import namespace
+from filegrid.client.local.target import LocalTarget
+from filegrid.client.transfer_report import Usage
 from filegrid.client.tree import Report, download_folder, upload_folder, upload_into, usage
-from filegrid.client.walking import Usage
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -340,7 +340,7 @@ class Trees(TreeCase):
 
     def test_large_folder(self) -> None:
         """A folder that takes several pages is compared as well, whatever else the grid has."""
-        self.patch(naming, "LIST_PAGE", 10)
+        self.patch(namespace, "LIST_PAGE", 10)
         self.fill()
         self.upload("/copy")
         for name in ("a", "f10x", "zz"):

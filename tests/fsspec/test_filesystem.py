@@ -12,7 +12,7 @@ from fsspec import get_filesystem_class
 from twisted.trial.unittest import SynchronousTestCase
 from upath.registry import get_upath_class
 
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder, Unavailable
 from filegrid.fsspec import filesystem, names
 from filegrid.fsspec.path import GridPath

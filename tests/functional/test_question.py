@@ -29,7 +29,7 @@ from filegrid.protocol.wire.values_pb2 import Node
 from filegrid.runtime import Runtime
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.process import SimulatedThreads
-from tests.client.head import Answering, ScriptedHead, World
+from tests.client.fake_head import Answering, ScriptedHead, World
 from tests.net.pki_fixtures import GRID_ID, credentials, folder
 
 ASKED = STAT, field(PATH, "/a"), NODE

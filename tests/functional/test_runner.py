@@ -14,7 +14,7 @@ START = """
     import signal
     from twisted.internet.defer import CancelledError
     from twisted.internet.task import deferLater
-    from filegrid.client.runner import ReactorThread
+    from filegrid.client.core.runner import ReactorThread
 
     runner = ReactorThread()
 """

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from filegrid.client.status import status_document
+from filegrid.client.admin.status import status_document
 from filegrid.gateway.figures import figures
 from filegrid.protocol.wire import head_pb2 as wire
 

@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator
 from contextlib import closing
 from pathlib import Path
 
-from filegrid.client import backup
-from filegrid.client.backup import BackedUp
-from filegrid.client.context import Context
+from filegrid.client.admin import backup
+from filegrid.client.admin.backup import BackedUp
+from filegrid.client.servers.context import Context
 from filegrid.errors import NoSpace, NoSuchPath, NotPermitted, VersionConflict
 from filegrid.head.log import damage
 from filegrid.head.recovery import backups

@@ -5,11 +5,11 @@ from __future__ import annotations
 import io
 from collections.abc import Sequence
 
-from filegrid.client.conditions import knows
-from filegrid.client.joint import Joint
+from filegrid.client.rpc.feature_gates import knows
 from filegrid.client.stat import Stat
-from filegrid.client.upload import StreamUpload
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.concat import Joint
+from filegrid.client.write.upload import StreamUpload
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import (
     AlreadyExists,
     InvalidRequest,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from filegrid.client.session import ATTEMPT_SECONDS, GIVEN_UP_SECONDS
+from filegrid.client.rpc.session import ATTEMPT_SECONDS, GIVEN_UP_SECONDS
 from filegrid.errors import InvalidRequest, NotPermitted
 from filegrid.head.service import Head
 from filegrid.model import ChunkId, Role

@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 from typing import Any
 
-from filegrid.client.payload import SpooledPayload
+from filegrid.client.local.payload import SpooledPayload
 from filegrid.errors import (
     AlreadyExists,
     DiskFailed,
@@ -187,9 +187,9 @@ class Names(GridCase):
         """A folder of several pages is listed whole, in the order of the names."""
         for number in range(30):
             self.put(f"/f{number:02}", b"")
-        from filegrid.client import naming
+        from filegrid.client import namespace
 
-        self.patch(naming, "LIST_PAGE", 7)
+        self.patch(namespace, "LIST_PAGE", 7)
         self.assertEqual(self.listed("/"), [f"/f{number:02}" for number in range(30)])
 
         async def first() -> str:

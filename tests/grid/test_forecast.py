@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from filegrid.client.explain import explain
+from filegrid.client.tools.explain import explain
 from filegrid.errors import IntegrityError, InvalidRequest, IsAFolder, Unavailable
 from filegrid.head.healing import forecast
 from tests.grid.case import CHUNK, GridCase, content

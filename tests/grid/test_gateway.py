@@ -16,9 +16,9 @@ from urllib.parse import quote
 from twisted.internet.defer import Deferred, succeed
 from twisted.python.filepath import FilePath
 
-from filegrid.client import naming
+from filegrid.client import namespace
 from filegrid.client.grid import GridClient
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import Busy, GridError, NoSuchPath
 from filegrid.gateway import service
 from filegrid.gateway.callers import PROOF_SECONDS
@@ -350,7 +350,7 @@ class Folders(FilesCase):
 
     def test_listing(self) -> None:
         """A folder is JSON of what is in it, in any number of pages."""
-        self.patch(naming, "LIST_PAGE", 7)
+        self.patch(namespace, "LIST_PAGE", 7)
         for target in ("/files/top", "/files/top/"):
             status, headers, body = self.ask("GET", target)
             self.assertEqual((status, headers["Content-Type"]), (200, "application/json"))

@@ -8,10 +8,10 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.check import Checker, Finding, inspect_file
-from filegrid.client.content import Content
-from filegrid.client.opened_session import OpenedSession
+from filegrid.client.read.content import Content
+from filegrid.client.rpc.session_state import OpenedSession
 from filegrid.client.stat import Stat
+from filegrid.client.tools.fsck import Checker, Finding, inspect_file
 from filegrid.client.tree import Report, download_folder, upload_folder
 from filegrid.errors import (
     AlreadyExists,

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.grid import GridClient
-from filegrid.client.joining import enroll, invite
+from filegrid.client.tools.enrollment import enroll, invite
 from filegrid.errors import GridError, InvalidRequest, NotPermitted, WrongGrid
 from filegrid.health.service import HealthNode
 from filegrid.model import Address, Role

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import TypeVar
 
-from filegrid.client.check import Checker, Finding
+from filegrid.client.tools.fsck import Checker, Finding
 from filegrid.head import fitting
 from filegrid.head.healing import forecast
 from filegrid.model import MAX_PATH_BYTES, Role

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from twisted.internet.testing import MemoryReactor, StringTransport
 
-from filegrid.client import naming
+from filegrid.client import namespace
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, NoSuchPath
 from filegrid.gateway import unfinished
@@ -209,7 +209,7 @@ class Views(PageCase):
 
     def test_pages(self) -> None:
         """A long folder comes in parts."""
-        self.patch(naming, "LIST_PAGE", 2)
+        self.patch(namespace, "LIST_PAGE", 2)
         names = ["a", "b&c", "d+e", "f"]
         for name in names:
             self.put(f"/{name}", b"")

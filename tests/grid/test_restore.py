@@ -8,7 +8,7 @@ from pathlib import Path
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from filegrid.client.grid import GridClient
-from filegrid.client.joining import enroll, invite
+from filegrid.client.tools.enrollment import enroll, invite
 from filegrid.errors import (
     InvalidRequest,
     NoSuchPath,

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from filegrid.client.grid import GridClient
 from filegrid.client.tree import Report, upload_folder
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import ContentCollected, GridError, InvalidRequest, NotPermitted
 from filegrid.head import rights
 from filegrid.head.service import Head

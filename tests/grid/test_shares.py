@@ -9,8 +9,8 @@ from urllib.parse import quote
 
 from filegrid.auth.tickets import LIFE_PERIODS
 from filegrid.client.grid import GridClient
-from filegrid.client.upload import Upload
 from filegrid.client.watch import Change
+from filegrid.client.write.upload import Upload
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.shares import Shares
 from filegrid.head.service import Head

@@ -9,8 +9,8 @@ from unittest import mock
 from filegrid.chunk import transfers
 from filegrid.chunk.copying import Copying
 from filegrid.chunk.transfers import Transfers
-from filegrid.client.context import Context
-from filegrid.client.source import Source
+from filegrid.client.read.source import Source
+from filegrid.client.servers.context import Context
 from filegrid.errors import NotPermitted, Unavailable
 from filegrid.model import BLOCK_BYTES, Role
 from filegrid.net.rpc.link import Link

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.check import Checker, Finding, Trouble
+from filegrid.client.tools.fsck import Checker, Finding, Trouble
 from filegrid.config.settings import Balance
 from filegrid.head.servers import redundancy
 from filegrid.head.service import Head

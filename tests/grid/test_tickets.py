@@ -10,9 +10,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from filegrid.chunk.service import ChunkServer
-from filegrid.client import check, session
-from filegrid.client.check import inspect
 from filegrid.client.grid import GridClient
+from filegrid.client.rpc import session
+from filegrid.client.tools import fsck
+from filegrid.client.tools.fsck import inspect
 from filegrid.errors import ContentCollected, TicketRefused, Unavailable, UnsupportedVersion
 from filegrid.head import tickets
 from filegrid.head.expiry import Expiry
@@ -243,9 +244,9 @@ class GoingOn(TicketsCase):
                 await deferLater(self.grid.clock, waits.pop())
             return await inspect(*asked, **how)
 
-        self.patch(check, "inspect", late)
-        found: list[check.Finding] = []
-        checker = check.Checker(self.client, found.append)
+        self.patch(fsck, "inspect", late)
+        found: list[fsck.Finding] = []
+        checker = fsck.Checker(self.client, found.append)
         self.run_(checker.verify("/"))
         self.assertEqual((found, checker.summary.chunks), ([], 8))
 
@@ -256,8 +257,8 @@ class GoingOn(TicketsCase):
         self.run_(self.operator.grant("client-2", "read", "/d"))
         self.run_(self.operator.revoke_grant("*", "/"))
         other = self.new_client("client-2")
-        found: list[check.Finding] = []
-        checker = check.Checker(other, found.append)
+        found: list[fsck.Finding] = []
+        checker = fsck.Checker(other, found.append)
         self.run_(checker.verify("/d"))
         self.assertEqual((found, checker.summary.files), ([], 1))
         self.run_(other.close())

@@ -8,8 +8,8 @@ from typing import Any
 
 from filegrid import __version__, levels
 from filegrid.cli.heads import has_vote
-from filegrid.client.attributes import NOT_KEPT
-from filegrid.client.status import status_document
+from filegrid.client.admin.status import status_document
+from filegrid.client.core.attributes import NOT_KEPT
 from filegrid.client.tree import Report, upload_folder
 from filegrid.errors import UnsupportedVersion
 from filegrid.head import service

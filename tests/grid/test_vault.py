@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from filegrid.chunk.store import Store
 from filegrid.cli.surviving_state import newest
-from filegrid.client.check import Checker, Finding
 from filegrid.client.grid import GridClient
+from filegrid.client.tools.fsck import Checker, Finding
 from filegrid.config.settings import Backup
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups

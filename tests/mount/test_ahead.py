@@ -8,7 +8,7 @@ from typing import Any, cast
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.content import Content
+from filegrid.client.read.content import Content
 from filegrid.mount.ahead import MAX_RUNS, Ahead
 
 MIB = 1024 * 1024

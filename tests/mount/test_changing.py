@@ -9,7 +9,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.draft import Draft
+from filegrid.client.edit.draft import Draft
 from filegrid.client.stat import Stat
 from filegrid.errors import (
     AlreadyExists,

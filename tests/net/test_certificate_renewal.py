@@ -19,7 +19,7 @@ from filegrid.net.pki.authority import Authority
 from filegrid.net.pki.certificates import from_point
 from filegrid.net.pki.credentials import Credentials
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
-from tests.client.head import World
+from tests.client.fake_head import World
 from tests.net.pki_fixtures import DAY, folder
 
 STEP_SECONDS = 600.0

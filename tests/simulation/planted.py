@@ -21,15 +21,16 @@ from filegrid.chunk.gate import Gate
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.chunk.volumes import Volumes
-from filegrid.client import fetching, opened_session
-from filegrid.client.content import Content
-from filegrid.client.delivery import Delivery
-from filegrid.client.heads import Heads
-from filegrid.client.hedging import Hedges
-from filegrid.client.lookups import OPEN_CHUNKS
-from filegrid.client.pipeline import Pipeline
-from filegrid.client.session import Session
+from filegrid.client.read.content import Content
+from filegrid.client.read.hedging import Hedges
+from filegrid.client.rpc import session_state
+from filegrid.client.rpc.heads import Heads
+from filegrid.client.rpc.lookups import OPEN_CHUNKS
+from filegrid.client.rpc.session import Session
+from filegrid.client.servers import read_batches
 from filegrid.client.stat import Stat
+from filegrid.client.write.batch_delivery import Delivery
+from filegrid.client.write.pipeline import Pipeline
 from filegrid.election.bully import Bully
 from filegrid.election.messages import Answer
 from filegrid.election.quorum import Member, Membership
@@ -351,7 +352,7 @@ def _believed_alone(patch: Patch) -> None:
 
 def _not_verified(patch: Patch) -> None:
     patch(BlockVerifier, "check", lambda verifier, first, *pieces: None)
-    patch(fetching, "check_whole", lambda chunk, data: None)
+    patch(read_batches, "check_whole", lambda chunk, data: None)
 
 
 def _nothing_removed(patch: Patch) -> None:
@@ -514,7 +515,7 @@ def _written_too_early(patch: Patch) -> None:
 
 def _ids_given_twice(patch: Patch) -> None:
     """What two sessions number alike has one id."""
-    patch(opened_session, "unique_id", lambda _, number: unique_id(SessionId(1), number))
+    patch(session_state, "unique_id", lambda _, number: unique_id(SessionId(1), number))
 
 
 def _no_descriptor_is_a_failed_disk(patch: Patch) -> None:

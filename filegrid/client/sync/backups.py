@@ -12,10 +12,10 @@ import shutil
 from pathlib import Path, PurePath, PurePosixPath
 
 from filegrid.client import FileClient, normal
-from filegrid.client.attributes import PERMISSION_BITS
-from filegrid.client.download import new_token
-from filegrid.client.local import local_errors
-from filegrid.client.partial import partial_name
+from filegrid.client.core.attributes import PERMISSION_BITS
+from filegrid.client.local.partial_file import partial_name
+from filegrid.client.local.streams import local_errors
+from filegrid.client.read.download import new_token
 from filegrid.client.sync.grid_entry import GridEntry
 from filegrid.client.sync.local_folder import LocalEntry, make_folder, make_twin
 from filegrid.client.sync.names import grid_name

@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from filegrid.client import FileClient
-from filegrid.client.saving import Saves
+from filegrid.client.local.save_batches import Saves
 from filegrid.client.sync.decision import Rules
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_tree import GridTree
 from filegrid.client.sync.local_folder import LocalEntry
 from filegrid.client.sync.local_tree import LocalTree
 from filegrid.client.sync.transfer import Synced, Tally, Transfer
-from filegrid.client.walking import Report
+from filegrid.client.transfer_report import Report
 
 
 async def download_folder(

@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from filegrid.client.partial import new_partial, partial_name
+from filegrid.client.local.partial_file import new_partial, partial_name
 
 _TIME_NS = 1_000_000_001_987_654_321
 """An odd second: some keep only even ones."""

@@ -15,7 +15,7 @@ from typing import Generic, NamedTuple, Protocol, TypeVar
 from filegrid.client import Window
 from filegrid.client.sync.decision import Looks
 from filegrid.client.sync.file_system import FileSystem
-from filegrid.client.walking import Usage
+from filegrid.client.transfer_report import Usage
 from filegrid.errors import GridError
 
 

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from filegrid.client import Content, FileClient, Stat
-from filegrid.client.comparing import is_same
-from filegrid.client.local_source import read_small
+from filegrid.client.local.compare import is_same
+from filegrid.client.local.source import read_small
 from filegrid.client.sync.decision import Looks
 from filegrid.errors import GridError
 from filegrid.runtime import Runtime

@@ -12,13 +12,13 @@ from typing import TypeAlias
 from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client import Attributes, FileClient, NewFile, Stat, Window
-from filegrid.client.partial import is_partial
+from filegrid.client.local.partial_file import is_partial
 from filegrid.client.sync.decision import Looks, Rules
 from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
 from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
 from filegrid.client.sync.hard_links import KEY, first_of, mark, with_mark
 from filegrid.client.sync.local_folder import LocalEntry
-from filegrid.client.walking import Report, Usage, differs, one_file, usage
+from filegrid.client.transfer_report import Report, Usage, differs, one_file, usage
 from filegrid.errors import (
     AlreadyExists,
     GridError,

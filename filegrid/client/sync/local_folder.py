@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from filegrid.client.attributes import MAX_NS, PERMISSION_BITS
-from filegrid.client.local import local_errors
-from filegrid.client.local_source import WITH_R
-from filegrid.client.partial import is_partial
+from filegrid.client.core.attributes import MAX_NS, PERMISSION_BITS
+from filegrid.client.local.partial_file import is_partial
+from filegrid.client.local.source import WITH_R
+from filegrid.client.local.streams import local_errors
 from filegrid.client.sync.decision import Looks
 from filegrid.client.sync.exclude import NOTHING, Excludes
 from filegrid.client.sync.names import grid_name

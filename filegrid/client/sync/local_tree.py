@@ -11,11 +11,11 @@ from typing import TypeAlias
 from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client import Window
-from filegrid.client.download import new_token, to_path
-from filegrid.client.local import local_errors
-from filegrid.client.local_target import Like, SmallFile, write_small
-from filegrid.client.partial import remove_if_left
-from filegrid.client.saving import MAX_TOGETHER, Saves
+from filegrid.client.local.partial_file import remove_if_left
+from filegrid.client.local.save_batches import MAX_TOGETHER, Saves
+from filegrid.client.local.streams import local_errors
+from filegrid.client.local.target import Like, SmallFile, write_small
+from filegrid.client.read.download import new_token, to_path
 from filegrid.client.sync.decision import Looks, Rules
 from filegrid.client.sync.file_system import try_out
 from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
@@ -35,7 +35,7 @@ from filegrid.client.sync.local_folder import (
     scan,
 )
 from filegrid.client.sync.names import local_name
-from filegrid.client.walking import Report, Usage, one_file
+from filegrid.client.transfer_report import Report, Usage, one_file
 from filegrid.errors import GridError, NotAFolder
 
 SAVES_IN_FLIGHT = 2

@@ -15,7 +15,7 @@ from filegrid.client.sync.exclude import Excludes, exactly
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.transfer import Synced
 from filegrid.client.sync.uploads import send
-from filegrid.client.walking import Report
+from filegrid.client.transfer_report import Report
 from filegrid.errors import GridError, InvalidRequest
 
 IN_GRID = "grid:"

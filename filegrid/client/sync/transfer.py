@@ -15,11 +15,11 @@ from typing import Any, Generic
 from twisted.internet.defer import Deferred
 
 from filegrid.client import Window
-from filegrid.client.local_source import read_groups
+from filegrid.client.local.source import read_groups
 from filegrid.client.sync.decision import Rules, Step, decide, is_newer
 from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair, S, T
 from filegrid.client.sync.pairing import as_stored, fold_case, pair_of, paired
-from filegrid.client.walking import (
+from filegrid.client.transfer_report import (
     FILES_IN_FLIGHT,
     FOLDERS_IN_FLIGHT,
     Report,

@@ -7,8 +7,8 @@ from dataclasses import replace
 from pathlib import Path
 
 from filegrid.client import FileClient, normal
-from filegrid.client.attributes import NOT_KEPT
-from filegrid.client.saving import Saves
+from filegrid.client.core.attributes import NOT_KEPT
+from filegrid.client.local.save_batches import Saves
 from filegrid.client.sync.decision import Rules
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_entry import GridEntry
@@ -16,7 +16,7 @@ from filegrid.client.sync.grid_tree import GridTree
 from filegrid.client.sync.local_folder import LocalEntry
 from filegrid.client.sync.local_tree import LocalTree
 from filegrid.client.sync.transfer import Synced, Tally, Transfer
-from filegrid.client.walking import Report
+from filegrid.client.transfer_report import Report
 from filegrid.errors import NotAFolder
 from filegrid.levels import Level
 

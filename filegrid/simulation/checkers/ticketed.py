@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.grid import GridClient
-from filegrid.client.manifest import Placed
+from filegrid.client.read.manifest import Placed
 from filegrid.errors import TicketRefused
 from filegrid.model import Address
 from filegrid.protocol.wire.chunk_pb2 import ReadChunk

@@ -7,8 +7,8 @@ import os
 import stat
 from pathlib import Path
 
-from filegrid.client import download
-from filegrid.client.partial import partial_name
+from filegrid.client.local.partial_file import partial_name
+from filegrid.client.read import download
 from filegrid.client.sync.transfer import Synced
 from filegrid.errors import GridError, InvalidRequest
 from tests.client.sync.test_sync import SyncCase

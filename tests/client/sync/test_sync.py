@@ -9,13 +9,13 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from filegrid.client import resumable
-from filegrid.client.local_target import LocalTarget
-from filegrid.client.partial import partial_name
+from filegrid.client.local.partial_file import partial_name
+from filegrid.client.local.target import LocalTarget
 from filegrid.client.sync import grid_tree, local_tree
 from filegrid.client.sync.file_system import FileSystem
 from filegrid.client.sync.run import sync
 from filegrid.client.sync.transfer import Synced
+from filegrid.client.write import resumable
 from filegrid.errors import GridError, NotPermitted
 from filegrid.model import Role
 from tests.client.test_tree import TreeCase, files_below, looks

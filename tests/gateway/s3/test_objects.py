@@ -10,7 +10,7 @@ from hashlib import md5
 from botocore.httpchecksum import AwsChunkedWrapper, Crc32Checksum
 from twisted.internet.defer import CancelledError, Deferred
 
-from filegrid.client.writer import FileWriter
+from filegrid.client.write.writer import FileWriter
 from filegrid.errors import NoSuchPath
 from filegrid.head.state import keys as keys_of_heads
 from filegrid.http.messages import BytesBody, Request

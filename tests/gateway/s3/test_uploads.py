@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hashlib import md5
 
 from filegrid.client import GridClient
-from filegrid.client.joint import Joint
+from filegrid.client.write.concat import Joint
 from filegrid.gateway import unfinished
 from filegrid.gateway.s3 import completing, lasting
 from filegrid.gateway.s3.parts import even_chunk_bytes

@@ -1,0 +1,1 @@
+"""Administrative calls: accounts, grants, share links, status and backups."""

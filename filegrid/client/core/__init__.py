@@ -1,0 +1,1 @@
+"""Building blocks of the client: retries, concurrency limits, batching and the reactor thread."""

@@ -1,0 +1,1 @@
+"""Local files as sources of uploads and targets of downloads."""

@@ -1,0 +1,42 @@
+"""Whether a file of this machine has the bytes that a file of the grid has, without moving them."""
+
+from __future__ import annotations
+
+from io import BytesIO
+from pathlib import Path
+
+from filegrid.client.local.source import LocalSource
+from filegrid.client.stat import Stat
+from filegrid.hashing import file_digest
+from filegrid.model import Digest, digest_over
+from filegrid.net.tasks import claimed
+from filegrid.runtime import Runtime
+
+
+async def is_same(runtime: Runtime, local: Path | bytes, stat: Stat) -> bool:
+    """:param local: a file, or all that it holds.
+    :raises GridError: where it cannot be read, or changes meanwhile.
+    """
+    if isinstance(local, bytes):
+        if len(local) != stat.size:
+            return False
+        return file_digest(BytesIO(local), stat.chunk_bytes)[1].hex() == stat.digest
+    source = await claimed(runtime.threads.run(LocalSource, local), LocalSource.close)
+    try:
+        if source.size != stat.size:
+            return False
+        digests = await local_digests(runtime, source, stat.chunk_bytes)
+        return digest_over(digests).hex() == stat.digest
+    finally:
+        source.close()
+
+
+async def local_digests(
+    runtime: Runtime, source: LocalSource, chunk_bytes: int, end: int | None = None
+) -> list[Digest]:
+    """Of the chunks that the file is cut into, or its bytes before `end`."""
+    size = source.size if end is None else min(end, source.size)
+    return [  # one call for each: nobody who gives up waits for more than a chunk
+        await runtime.threads.run(source.digest, start, min(chunk_bytes, size - start))
+        for start in range(0, size, chunk_bytes)
+    ]

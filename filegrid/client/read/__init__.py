@@ -1,0 +1,1 @@
+"""The read path, from a file's manifest to verified bytes."""

@@ -1,0 +1,134 @@
+"""One replica as the source of a chunk's bytes, over the shortest way there is."""
+
+from __future__ import annotations
+
+from typing import TypeAlias
+
+from filegrid.client.read.replica import ReplicaRead
+from filegrid.client.servers.context import Context
+from filegrid.client.servers.range_batches import MAX_BYTES, RangeRead
+from filegrid.client.servers.read_batches import SmallRead
+from filegrid.client.servers.short_circuit import ShortCircuitRead
+from filegrid.client.write.policy import MAX_BATCHED_CHUNK_BYTES
+from filegrid.errors import Busy, GridError, IntegrityError, NoSuchChunk, TicketRefused
+from filegrid.model import Chunk
+from filegrid.protocol.wire.head_pb2 import Replica
+
+_Read: TypeAlias = ReplicaRead | ShortCircuitRead | SmallRead | RangeRead
+
+
+class Source:
+    """Verified blocks in order. It is opened when the first ones are wanted.
+
+    :param start: a multiple of 64 KiB.
+    :param end: likewise, or the chunk's length.
+    :param ticket: opens the chunk, where one is needed.
+    :ivar failure: why it gives no more blocks; None where it does, as far as is known.
+    """
+
+    def __init__(
+        self,
+        context: Context,
+        replica: Replica,
+        chunk: Chunk,
+        start: int,
+        end: int,
+        ticket: bytes = b"",
+    ) -> None:
+        self.server = replica.server
+        self.failure: GridError | None = None
+        self._context = context
+        self._replica = replica
+        self._chunk = chunk
+        self._start = start
+        self._end = end
+        self._ticket = ticket
+        self._read: _Read | None = None
+
+    @property
+    def asked(self) -> str:
+        """The server whose replica this is: an open file may be that of another one."""
+        return self._replica.server
+
+    @property
+    def received_bytes(self) -> int:
+        """What has come so far, where bytes are seen one by one."""
+        return self._read.received_bytes if isinstance(self._read, ReplicaRead) else 0
+
+    @property
+    def moved_bytes(self) -> int:
+        """As long as this grows, it is only the way that is slow."""
+        return self._read.moved_bytes if isinstance(self._read, SmallRead) else self.received_bytes
+
+    async def next(self) -> list[memoryview]:
+        """The next blocks. Where there are none to be had here, the head is told why.
+
+        :raises IntegrityError: where they are not what was written.
+        :raises GridError: where they cannot be had.
+        """
+        try:
+            if self._read is not None:
+                return await self._next(self._read)
+            begun = self._context.runtime.clock.seconds()
+            self._read = await self._open()
+            blocks = await self._next(self._read)
+        except GridError as error:
+            self.failure = error
+            self.drop()
+            self._tell(error)
+            raise
+        if not isinstance(self._read, ShortCircuitRead):
+            self._note_latency(self._context.runtime.clock.seconds() - begun)
+        return blocks
+
+    def drop(self) -> None:
+        """Nothing more is wanted."""
+        if self._read is not None:
+            self._read.drop()
+
+    async def _next(self, read: _Read) -> list[memoryview]:
+        try:
+            return await read.next()
+        except IntegrityError:
+            if not isinstance(read, ShortCircuitRead):
+                raise
+        # The chunk may have moved since its file was lent: its server knows.
+        self._read = self._read_replica(read.offset)
+        return await self._read.next()
+
+    async def _open(self) -> _Read:
+        context, replica, chunk = self._context, self._replica, self._chunk
+        if chunk.length <= MAX_BATCHED_CHUNK_BYTES:
+            return SmallRead(context.fetches, replica, chunk, self._start, self._ticket)
+        local_chunk = await context.short_circuit.borrow(replica, chunk, self._ticket)
+        if local_chunk is not None:
+            # Another server's, where that one's is open already: what goes wrong is its doing.
+            self._replica = local_chunk.replica
+            return ShortCircuitRead(
+                context.runtime, context.short_circuit, local_chunk, self._start, self._end
+            )
+        verifier = context.digests.get(chunk.id)
+        if verifier is None or self._end - self._start > MAX_BYTES:
+            return self._read_replica(self._start)
+        return RangeRead(
+            context.ranges, replica, chunk, self._start, self._end, self._ticket, verifier
+        )
+
+    def _read_replica(self, start: int) -> ReplicaRead:
+        return ReplicaRead(
+            self._context, self._replica, self._chunk, start, self._end, self._ticket
+        )
+
+    def _tell(self, error: GridError) -> None:
+        server = self.asked
+        if isinstance(error, (IntegrityError, NoSuchChunk)):
+            self._context.complain(self._chunk.id, server, error)
+        elif not isinstance(error, (Busy, TicketRefused)):
+            self._context.unreadable.add([server])
+            self._context.report(server, error)
+
+    def _note_latency(self, seconds: float) -> None:
+        self._context.nearness.note(self.server, seconds)
+        if reason := self._context.latencies.note(self.server, seconds):
+            self._context.unreadable.add([self.server])
+            self._context.report_slow(self.server, reason)

@@ -1,0 +1,1 @@
+"""Calls to the heads: leader discovery, sessions, retries and batching."""

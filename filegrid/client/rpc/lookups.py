@@ -1,0 +1,115 @@
+"""Looking at many paths, or opening many files, with one question."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from twisted.internet.defer import Deferred
+
+from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.rpc.session import Session
+from filegrid.errors import GridError, UnknownRequest, from_fault
+from filegrid.levels import Level
+from filegrid.net.tasks import Tasks
+from filegrid.protocol.wire import head_pb2 as wire
+from filegrid.protocol.wire.values_pb2 import ERROR_CODE_BUSY, Node
+
+MAX_TOGETHER = 64
+"""The head looks at all of them in one turn, in which it does nothing else."""
+
+
+OPEN_CHUNKS = 16
+"""Told with an opened file: a file with more chunks is worth another call."""
+
+
+class _Path(Asked[Node]):
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self.path = path
+
+
+class _File(Asked[wire.OpenedFile]):
+    def __init__(self, path: str) -> None:
+        super().__init__()
+        self.request = wire.OpenFile(
+            path=path, limit=OPEN_CHUNKS, knows_parts=True, takes_data=True
+        )
+
+
+class Lookups:
+    """Of one client."""
+
+    def __init__(self, session: Session) -> None:
+        self._session = session
+        self._tasks = Tasks("looking at paths")
+        self._batches: Batches[_Path] = Batches(
+            session.runtime.clock,
+            self._tasks,
+            lambda waiting: min(len(waiting), MAX_TOGETHER),
+            self._ask,
+        )
+        self._files: Batches[_File] = Batches(
+            session.runtime.clock,
+            self._tasks,
+            lambda waiting: min(len(waiting), MAX_TOGETHER),
+            self._open,
+        )
+
+    def find(self, path: str) -> Deferred[Node]:
+        """What has this path; fails as :meth:`Session.call` does, and with the head's answer."""
+        wanted = _Path(path)
+        self._batches.add(wanted)
+        return wanted.answer
+
+    def open(self, path: str) -> Deferred[wire.OpenedFile]:
+        """As :meth:`find`, with where its bytes are, or with those of a short file."""
+        wanted = _File(path)
+        self._files.add(wanted)
+        return wanted.answer
+
+    async def close(self) -> None:
+        self._batches.close()
+        self._files.close()
+        await self._tasks.stop()
+
+    async def _ask(self, wanted: Sequence[_Path]) -> None:
+        if len(wanted) == 1:
+            wanted[0].done(await self._session.call(wire.Stat(path=wanted[0].path), Node))
+            return
+        request = wire.StatMany(paths=[one.path for one in wanted])
+        answer = await self._session.call(request, wire.Stats)
+        for one, found in zip(wanted, answer.found, strict=True):
+            if found.HasField("fault"):
+                one.fail(from_fault(found.fault))
+            else:
+                one.done(found.node)
+
+    async def _open(self, wanted: Sequence[_File]) -> None:
+        if len(wanted) == 1:
+            wanted[0].done(await self._session.call(wanted[0].request, wire.OpenedFile))
+            return
+        if self._session.knows(Level.INLINE):
+            request = wire.OpenMany(files=[one.request for one in wanted])
+            with suppress(UnknownRequest):  # another head leads by now
+                answer = await self._session.call(request, wire.OpenedFiles)
+                _hand_out(wanted, answer)
+        for one in wanted:
+            if one.answer.called:
+                continue
+            self._tasks.begin(self._open_alone(one))
+
+    async def _open_alone(self, wanted: _File) -> None:
+        try:
+            wanted.done(await self._session.call(wanted.request, wire.OpenedFile))
+        except GridError as error:
+            wanted.fail(error)
+
+
+def _hand_out(wanted: Sequence[_File], answer: wire.OpenedFiles) -> None:
+    """To all for whom there is one: the others are asked for by themselves."""
+    for one, found in zip(wanted, answer.found, strict=True):
+        if found.HasField("file"):
+            one.done(found.file)
+        elif found.HasField("fault") and found.fault.code != ERROR_CODE_BUSY:
+            one.fail(from_fault(found.fault))

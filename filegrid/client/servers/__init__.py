@@ -1,0 +1,1 @@
+"""The client's view of the chunk servers, and the context that reads and writes share."""

@@ -1,0 +1,145 @@
+"""The connections, caches and batch queues that all operations of a client share."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+
+from twisted.internet.defer import Deferred, DeferredList
+
+from filegrid.client.local.payload import Spool
+from filegrid.client.read.hedging import Hedges
+from filegrid.client.rpc.key_session import KeySession
+from filegrid.client.rpc.lookups import Lookups
+from filegrid.client.rpc.session import GOODBYE_SECONDS, Session
+from filegrid.client.servers.backoff import Avoided
+from filegrid.client.servers.digest_cache import DigestCache
+from filegrid.client.servers.latencies import Latencies
+from filegrid.client.servers.proximity import Nearness
+from filegrid.client.servers.range_batches import Ranges
+from filegrid.client.servers.read_batches import Fetches
+from filegrid.client.servers.routes import Ways
+from filegrid.client.servers.short_circuit import ShortCircuit
+from filegrid.client.write.allocation import Placement
+from filegrid.client.write.batches import SmallWrites
+from filegrid.errors import Busy, Cancelled, GridError, NoSpace, TicketRefused
+from filegrid.model import ChunkId
+from filegrid.net.rpc.dial import DataPool
+from filegrid.protocol.wire import head_pb2
+from filegrid.protocol.wire.frame_pb2 import Done
+from filegrid.runtime import Runtime
+
+MAX_COMPLAINTS = 64
+"""Under way at once; scrubbing finds what is not said."""
+
+MAX_TICKETS = 3
+"""That are refused one after the other before it is an error: where somebody loses a right all have
+to ask anew, and that may happen again at once."""
+
+REPORT_SECONDS = 2.0
+"""Between two reports of one server: the head counts no more than one in this time."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Context:
+    """A client's connections to the heads and chunk servers, and its knowledge of both."""
+
+    runtime: Runtime
+    session: Session
+    pool: DataPool
+    unreadable: Avoided
+    """Servers that just failed a reader."""
+    unwritable: Avoided
+    """Servers that just failed a writer; these alone may cost a new chunk a replica (R16)."""
+    short_circuit: ShortCircuit
+    digests: DigestCache
+    nearness: Nearness
+    latencies: Latencies = field(default_factory=Latencies)
+    complaints: set[Deferred[None]] = field(default_factory=set)
+    reported: dict[str, float] = field(default_factory=dict)
+    """When each server was last reported."""
+    spool: Spool = field(default_factory=Spool)
+    fetches: Fetches = field(init=False)
+    ranges: Ranges = field(init=False)
+    ways: Ways = field(init=False)
+    hedges: Hedges = field(init=False)
+    placement: Placement = field(init=False)
+    small_writes: SmallWrites = field(init=False)
+    lookups: Lookups = field(init=False)
+
+    def __post_init__(self) -> None:
+        # Made of what is here already; all is frozen from now on.
+        object.__setattr__(self, "fetches", Fetches(self.runtime.clock, self.pool))
+        object.__setattr__(self, "ranges", Ranges(self.runtime.clock, self.pool))
+        object.__setattr__(self, "ways", Ways(self.runtime.clock))
+        object.__setattr__(self, "hedges", Hedges(self.runtime.clock, self.latencies))
+        placement = Placement(self.session, self.unwritable, self.nearness, self.ways)
+        object.__setattr__(self, "placement", placement)
+        object.__setattr__(self, "small_writes", SmallWrites(placement, self.pool, self.report))
+        object.__setattr__(self, "lookups", Lookups(self.session))
+
+    def acting_for(self, access_key: str) -> Context:
+        """Return a context for the requests of one access key; end it with :meth:`end_own`.
+
+        It shares the connections and caches, but has its own batch queues, so requests of
+        different keys are never sent together.
+        """
+        return replace(self, session=KeySession(self.session, access_key))
+
+    async def end_own(self) -> None:
+        """Fail this context's requests in flight, and leave the shared connections open."""
+        await self.hedges.close()
+        await self.small_writes.close()
+        await self.fetches.close()
+        await self.ranges.close()
+        await self.lookups.close()
+
+    async def close(self) -> None:
+        """Wait a bounded time for pending complaints, then close the connections and session."""
+        pending = DeferredList(list(self.complaints), consumeErrors=True)
+        await pending.addTimeout(GOODBYE_SECONDS, self.runtime.clock)
+        await self.end_own()
+        self.short_circuit.close()
+        self.pool.close()
+        await self.session.close()
+
+    def at_most(self, seconds: float) -> float:
+        """No longer than the caller waits for anything."""
+        return min(seconds, self.session.timeout_seconds)
+
+    def complain(self, chunk_id: ChunkId, server: str, reason: GridError) -> None:
+        """Tell the head of a replica that is not what it should be; nobody waits for it."""
+        self._tell(head_pb2.Complain(chunk_id=chunk_id, server=server, reason=str(reason)))
+
+    def report(self, server: str, error: GridError, *, via: str = "") -> None:
+        """Tell the head of a server that failed us; being busy, or full, is no failure,
+        nor is wanting another ticket.
+
+        :param via: another server that could not reach it, where we did not try.
+        """
+        if not isinstance(error, (Busy, Cancelled, NoSpace, TicketRefused)):
+            self._report(server, error.what, head_pb2.Complain.KIND_FAILED, via)
+
+    def report_slow(self, server: str, reason: str) -> None:
+        """Tell the head of a server that is much slower than others."""
+        self._report(server, reason, head_pb2.Complain.KIND_SLOW)
+
+    def _report(
+        self, server: str, reason: str, kind: head_pb2.Complain.Kind.ValueType, via: str = ""
+    ) -> None:
+        now = self.runtime.clock.seconds()
+        if now - self.reported.get(server, -REPORT_SECONDS) < REPORT_SECONDS:
+            return
+        self.reported[server] = now
+        self._tell(head_pb2.Complain(server=server, reason=reason, kind=kind, via=via))
+
+    def _tell(self, complaint: head_pb2.Complain) -> None:
+        if len(self.complaints) >= MAX_COMPLAINTS:
+            return
+        telling = Deferred.fromCoroutine(self._complain(complaint))
+        self.complaints.add(telling)
+        telling.addBoth(lambda _: self.complaints.discard(telling))
+
+    async def _complain(self, complaint: head_pb2.Complain) -> None:
+        with suppress(GridError):  # scrubbing finds it later
+            await self.session.call(complaint, Done)

@@ -1,0 +1,1 @@
+"""The work behind commands such as fsck, explain, du, bench and join."""

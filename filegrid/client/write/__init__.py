@@ -1,0 +1,1 @@
+"""The write path, from a source of bytes to a published file."""

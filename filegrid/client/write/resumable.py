@@ -1,0 +1,191 @@
+"""Resumable uploads of large files: the next upload continues where an interrupted one stopped.
+
+The chunks that are there get a hidden name beside the file that they are to be, again and again
+while others are on their way; at the end it is renamed. A file that is sent within a second never
+has another name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from hashlib import sha256
+from pathlib import Path
+
+from filegrid.client.core.paths import findable
+from filegrid.client.local.compare import is_same, local_digests
+from filegrid.client.local.partial_file import TOKEN_LETTERS, is_partial, partial_name
+from filegrid.client.local.payload import FilePayload
+from filegrid.client.local.source import LocalSource
+from filegrid.client.namespace import Names
+from filegrid.client.read.content import Content, open_content
+from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.stat import Stat
+from filegrid.client.write.append import Base, look_at_base
+from filegrid.client.write.upload import Upload
+from filegrid.client.write.writer import FileWriter
+from filegrid.errors import (
+    AlreadyExists,
+    InvalidPath,
+    NoSpace,
+    NoSuchPath,
+    NotPermitted,
+    VersionConflict,
+)
+from filegrid.levels import Level
+from filegrid.net.tasks import claimed
+
+MIN_CHECKPOINT_SECONDS = 1.0
+MAX_CHECKPOINT_SECONDS = 10.0
+"""Between two times that it is saved what there is: a tenth of what it took so far, as the heads
+have the more to do the longer it is. What came after the last time may have to be sent again."""
+
+
+async def upload_resumably(
+    client: Names, writer: FileWriter, path: Path, kept: Callable[[int], None]
+) -> Stat:
+    """Upload a file as :meth:`FileWriter.from_path` does.
+
+    :param kept: told how many bytes were there already.
+    :raises SourceChanged: where it changes meanwhile.
+    """
+    run = client.context.runtime.threads.run
+    source = await claimed(run(LocalSource, path), LocalSource.close)
+    upload = _ResumableUpload(client, writer.with_local_attributes(source.info), source)
+    try:
+        return await upload.run(kept)
+    except (AlreadyExists, NoSuchPath, VersionConflict):  # somebody else sends it, too
+        return await writer.from_path(path, is_file=True)
+    except NoSpace:  # a quota may have room for the new version, but not beside the old one
+        if not await upload.give_up():
+            raise
+        return await writer.from_path(path, is_file=True)
+    finally:
+        source.close()
+
+
+class _ResumableUpload:
+    """One file.
+
+    :param writer: says what is to be made of it.
+    """
+
+    def __init__(self, client: Names, writer: FileWriter, source: LocalSource) -> None:
+        self._client = client
+        self._context = client.context
+        self._writer = writer
+        self._source = source
+        self._base: Base | None = None
+        self._version = 0  # of what is saved so far
+        self._may_save = True
+        self._folder, _, name = writer.path.rpartition("/")
+        state = f"{source.size} {source.info.st_mtime_ns}"  # what is left of another is of no use
+        self._name = partial_name(name, sha256(state.encode()).hexdigest()[:TOKEN_LETTERS])
+        self._part = f"{self._folder}/{self._name}"
+
+    async def run(self, kept: Callable[[int], None]) -> Stat:
+        try:
+            content = await open_content(self._context, findable(self._part))
+        except NoSuchPath:
+            await self._writer.check_target()
+        else:
+            if await self._goes_on(content):
+                kept(content.stat.size)
+            else:
+                await self._client.remove(self._part, now=True)
+        if self._base is None or self._base.size < self._source.size:
+            stat = await self._send()
+            if not self._version:
+                return stat
+        return await self._client.rename(
+            self._part, self._writer.path, overwrite=self._writer.overwrite
+        )
+
+    async def give_up(self) -> bool:
+        """Remove what is there so far; whether there was any."""
+        if self._version:
+            await self._client.remove(self._part, now=True)
+        return bool(self._version)
+
+    async def _goes_on(self, content: Content) -> bool:
+        """Whether what an earlier upload left is what this file begins with."""
+        base = await look_at_base(self._context, content, takes_parts=True)
+        size, runtime = content.stat.size, self._context.runtime
+        if size == self._source.size:  # all but the name
+            base = replace(base, kept_bytes=size - len(base.digests) * base.chunk_bytes)
+            is_same_file = await is_same(runtime, self._source.path, content.stat)
+        else:
+            found = await local_digests(runtime, self._source, base.chunk_bytes, base.size)
+            is_same_file = size == base.size and found == base.digests
+        if is_same_file:
+            self._base, self._version = base, content.stat.version
+        return is_same_file
+
+    async def _send(self) -> Stat:
+        """Send what is not there yet. The file has its name then, unless some of it was saved."""
+        writer, source = self._writer, self._source
+        upload = Upload(
+            self._context,
+            await self._context.session.opened(),
+            writer.path,
+            replication=writer.replication,
+            base=self._base,
+            moved=writer.moved,
+            attributes=writer.attributes,
+        )
+        chunk_bytes, clock = upload.chunk_bytes, self._context.runtime.clock
+        upload.expect(-(-(source.size - upload.size) // chunk_bytes))
+        begun = saved_at = clock.seconds()
+        is_more = True
+        try:
+            while is_more:
+                if upload.size < source.size:
+                    length = min(chunk_bytes, source.size - upload.size)
+                    await upload.add(FilePayload(source, upload.size, length))
+                else:
+                    is_more = await upload.settle()
+                now = clock.seconds()
+                pause_seconds = min(
+                    MAX_CHECKPOINT_SECONDS, max(MIN_CHECKPOINT_SECONDS, (now - begun) / 10)
+                )
+                if is_more and now - saved_at >= pause_seconds and await self._save(upload):
+                    saved_at = now
+            digests = [*(self._base.digests if self._base else ())]
+            digests += [chunk.digest for chunk in upload.chunks]
+            await writer.check_source(source, digests, chunk_bytes)
+            if not self._version:
+                return await upload.publish(replace=writer.overwrite)
+            return await upload.publish(path=self._part, replace=True, base_version=self._version)
+        except Exception:
+            await upload.abort()
+            raise
+
+    async def _save(self, upload: Upload) -> bool:
+        """Let the next upload find the chunks that are there; whether there are new ones."""
+        if not upload.has_more_to_save or not self._may_save:
+            return False
+        if not self._version:
+            self._may_save = await self._may_leave_some()
+        if self._may_save:
+            self._version = (await upload.save(self._part, self._version)).version
+        return self._may_save
+
+    async def _may_leave_some(self) -> bool:
+        """Whether we may append to a file, and rename it: who may only add files may not.
+
+        What was left of earlier states of the file is removed.
+        """
+        if not await knows(self._context.session, Level.RIGHTS):
+            return False
+        try:
+            await self._client.remove(self._part, now=True)
+        except NoSuchPath:
+            pass
+        except (InvalidPath, NotPermitted):  # the former where its path would be too long
+            return False
+        stem = self._name[:-TOKEN_LETTERS]
+        page, _ = await self._client.list_page(self._folder or "/", stem)
+        for stat in page:
+            if stat.name.startswith(stem) and is_partial(stat.name):
+                await self._client.remove(stat.path, now=True)
+        return True

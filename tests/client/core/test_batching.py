@@ -1,0 +1,30 @@
+"""What is asked for together: batches, and what becomes of those that fail."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.client.core.batching import Asked, Batches
+from filegrid.errors import Unavailable
+from filegrid.net.tasks import Tasks
+
+
+class Failing(SynchronousTestCase):
+    def test_thousands(self) -> None:
+        """Where each batch fails at once, as on a link that is down, all are answered."""
+
+        async def carry(batch: Sequence[Asked[None]]) -> None:
+            raise Unavailable("the link is down")
+
+        clock = Clock()
+        batches: Batches[Asked[None]] = Batches(clock, Tasks("a test"), lambda _: 1, carry, 2)
+        asked: list[Asked[None]] = [Asked() for _ in range(5000)]
+        for one in asked:
+            batches.add(one)
+        while clock.getDelayedCalls():
+            clock.advance(0)
+        for one in asked:
+            self.failureResultOf(one.answer, Unavailable)
