@@ -14,7 +14,7 @@ from pathlib import Path
 
 import filegrid
 from benchmarks.measuring import latencies_ms, local_grid, report, used_bytes
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 
 SETTLING_SECONDS = 3.0
 """The heads agree on what their log may carry, and sizes on disk come to rest."""

@@ -18,7 +18,7 @@ from typing import Any
 
 import filegrid
 from benchmarks.measuring import Watch, latencies_ms, local_grid, pids_of, report
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import rounded, spread
 
 SETTLE_SECONDS = 3.0

@@ -42,8 +42,8 @@ from benchmarks.measuring import (
 )
 from benchmarks.sequential import make_source
 from benchmarks.small_files import FILE_BYTES, many
-from filegrid.cli.environment import read_environment, write_environment
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.environment import read_environment, write_environment
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
 IN_FLIGHT = 64

@@ -35,7 +35,7 @@ from benchmarks.measuring import (
     pids_of,
     report,
 )
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import rounded, spread
 
 FILES = 8

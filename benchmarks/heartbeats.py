@@ -19,9 +19,9 @@ from typing import Any
 
 import filegrid
 from benchmarks.measuring import Watch, report
-from filegrid.cli.local_grid import LocalGrid
-from filegrid.cli.local_home import Shape
 from filegrid.config.settings import load
+from filegrid.deploy.local_grid import LocalGrid
+from filegrid.deploy.local_home import Shape
 from filegrid.monitoring.statistics import rounded
 
 READY_SECONDS = 120.0

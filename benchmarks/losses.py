@@ -21,8 +21,8 @@ from typing import Any
 
 import filegrid
 from benchmarks.measuring import MIB, Watch, is_whole, local_grid, pids_of, report
-from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.blocking import Grid
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import rounded
 
 MAX_SECONDS = 180.0

@@ -20,9 +20,9 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
-from filegrid.cli.local_grid import LocalGrid
-from filegrid.cli.local_home import Shape
-from filegrid.cli.nodes import readiness
+from filegrid.cli.commands.local_grid import readiness
+from filegrid.deploy.local_grid import LocalGrid
+from filegrid.deploy.local_home import Shape
 from filegrid.monitoring.statistics import Figures, percentiles, rounded, spread
 
 MIB = 1024 * 1024

@@ -24,7 +24,7 @@ from typing import Any
 
 import filegrid
 from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, report, told
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
 VERBS = ("create", "stat", "rename", "list", "remove")

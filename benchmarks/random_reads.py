@@ -40,10 +40,10 @@ from benchmarks.measuring import (
     told,
 )
 from benchmarks.small_files import many
-from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.grid import GridClient
 from filegrid.client.read.content import Content
 from filegrid.config.client import load_client
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import Figures
 from filegrid.net.pki.credentials import Credentials

@@ -29,7 +29,7 @@ from benchmarks.measuring import (
     throughput,
     told,
 )
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
 SETTLE_SECONDS = 1.0

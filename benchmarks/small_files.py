@@ -35,8 +35,8 @@ from twisted.internet.defer import Deferred
 import filegrid
 from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, report
 from benchmarks.steps import Walk, steps
-from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.grid import GridClient
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
 FILE_BYTES = 4096

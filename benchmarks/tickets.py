@@ -25,8 +25,8 @@ import filegrid
 from benchmarks.measuring import Watch, local_grid, pids_of, report, spreads, told
 from benchmarks.random_reads import without_short_circuit
 from filegrid.auth.tickets import SECRET_BYTES, Keys
-from filegrid.cli.local_grid import LocalGrid
 from filegrid.client.grid import GridClient
+from filegrid.deploy.local_grid import LocalGrid
 from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import rounded
 

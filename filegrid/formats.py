@@ -80,7 +80,7 @@ NODE = Format(
 )
 HOME = Format(
     what="`home.json` of a grid on one machine",
-    drawn_in="filegrid.cli.local_home",
+    drawn_in="filegrid.deploy.local_home",
     releases={1: _FIRST},
 )
 

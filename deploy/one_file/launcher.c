@@ -152,7 +152,7 @@ int main(int count, char **arguments) {
         }
         close(place);
     }
-    setenv("FILEGRID_FILE", self, 1); /* filegrid/cli/program.py */
+    setenv("FILEGRID_FILE", self, 1); /* filegrid/deploy/executables.py */
     /* PyInstaller's program finds its libraries, but for one that it needs itself. */
     const char *others = getenv("LD_LIBRARY_PATH");
     snprintf(path, sizeof path, "%s/_internal%s%s", folder, others ? ":" : "", others ? others : "");

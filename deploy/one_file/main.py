@@ -1,5 +1,5 @@
 """Where the program enters that is one file: it is `filegrid`, and by its first argument also what
-an environment of Python has programs of its own for (filegrid/cli/program.py)."""
+an environment of Python has programs of its own for (filegrid/deploy/executables.py)."""
 
 import multiprocessing
 import os

@@ -8,7 +8,7 @@ import signal
 import sys
 from contextlib import suppress
 
-from filegrid.cli.output import (
+from filegrid.cli.common.output import (
     BROKEN_PIPE,
     INTERRUPTED,
     TERMINATED,
@@ -30,7 +30,7 @@ def run(arguments: list[str]) -> int:
     try:
         code = 0
         if not plain_ls(arguments):
-            from filegrid.cli.commands import dispatch
+            from filegrid.cli.app import dispatch
 
             code = dispatch(arguments)
         sys.stdout.flush()

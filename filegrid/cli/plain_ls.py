@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sys
 
-from filegrid.cli.output import Invocation, shown, takes_all
+from filegrid.cli.common.output import Invocation, shown, takes_all
 from filegrid.errors import NotAFolder
 from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
 
@@ -12,7 +12,7 @@ from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
 def plain_ls(arguments: list[str]) -> bool:
     """List a folder or a file, where the command line asks for nothing else.
 
-    :returns: whether it did; all else is for :func:`filegrid.cli.listings.ls`.
+    :returns: whether it did; all else is for :func:`filegrid.cli.commands.ls.ls`.
     """
     words, grid = list(arguments), None
     if "--grid" in words[:-1]:
@@ -28,7 +28,7 @@ def plain_ls(arguments: list[str]) -> bool:
             return False
     if not takes_all(sys.stdout):  # click knows what to do about such terminals
         return False
-    from filegrid.cli.glance import Glance
+    from filegrid.cli.quick_client import Glance
 
     with Glance(Invocation(grid=grid)) as glance:
         try:

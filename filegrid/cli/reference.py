@@ -11,7 +11,7 @@ from inspect import cleandoc
 
 import click
 
-from filegrid.cli.commands import cli
+from filegrid.cli.app import cli
 from filegrid.config.client import ClientConfig
 from filegrid.config.schema import Key, keys
 from filegrid.config.settings import Settings

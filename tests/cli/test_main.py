@@ -16,11 +16,13 @@ from unittest import mock
 import click
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli import environment, heads, local_grid, nodes
-from filegrid.cli.commands import Commands, with_shared_options
-from filegrid.cli.local_home import Home, Shape, save_home
+from filegrid.cli.app import Commands, with_shared_options
+from filegrid.cli.commands import heads
+from filegrid.cli.commands import local_grid as nodes
+from filegrid.cli.common.output import Invocation, error_line, exit_code
 from filegrid.cli.main import run
-from filegrid.cli.output import Invocation, error_line, exit_code
+from filegrid.deploy import environment, local_grid
+from filegrid.deploy.local_home import Home, Shape, save_home
 from filegrid.errors import GridError, InvalidRequest, NoSpace, NoSuchPath, OutcomeUnknown
 
 

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any, TypeAlias
 
 from filegrid.cli import complete
-from filegrid.cli.commands import cli
-from filegrid.cli.completion import described
+from filegrid.cli.app import cli
+from filegrid.cli.commands.completion import described
 from filegrid.cli.reference import reference
 from filegrid.model import Role
-from tests.cli.test_files import CommandCase
+from tests.cli.commands.test_files import CommandCase
 from tests.grid.case import CHUNK
 
 DOCUMENT = Path(__file__).parents[2] / "docs" / "reference.md"

@@ -11,8 +11,8 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid import errors, model
-from filegrid.cli import question
-from filegrid.cli.glance import MORE, NODE, STAT
+from filegrid.cli import quick_rpc
+from filegrid.cli.quick_client import MORE, NODE, STAT
 from filegrid.config import client
 from filegrid.errors import GridError
 from filegrid.protocol.frames import MAX_CONTROL_BYTES
@@ -62,10 +62,10 @@ class Copies(SynchronousTestCase):
     def test_numbers(self) -> None:
         """Fields and limits of the protocol."""
         self.assertEqual((STAT, NODE), (Call.STAT_FIELD_NUMBER, Reply.NODE_FIELD_NUMBER))
-        self.assertEqual(question.BLOCK_BYTES, model.BLOCK_BYTES)
-        self.assertEqual(question.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
+        self.assertEqual(quick_rpc.BLOCK_BYTES, model.BLOCK_BYTES)
+        self.assertEqual(quick_rpc.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
         self.assertEqual(
-            (MORE, question.MAX_REPLY_BYTES), (Listing.MORE_FIELD_NUMBER, MAX_CONTROL_BYTES)
+            (MORE, quick_rpc.MAX_REPLY_BYTES), (Listing.MORE_FIELD_NUMBER, MAX_CONTROL_BYTES)
         )
 
     def test_codes(self) -> None:

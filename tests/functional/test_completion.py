@@ -15,7 +15,8 @@ from pathlib import Path
 from click.testing import CliRunner
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from filegrid.cli import complete, completion
+from filegrid.cli import complete
+from filegrid.cli.commands import completion
 
 NAMES = [
     "a`mark`.txt",

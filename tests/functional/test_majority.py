@@ -8,7 +8,7 @@ import signal
 import time
 from collections.abc import Callable
 
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from tests.functional.case import RealGrid
 
 

@@ -13,8 +13,8 @@ from pathlib import Path
 import psutil
 
 from filegrid.cli import complete
-from filegrid.cli.local_grid import TWISTD
-from filegrid.cli.local_ports import free_ports
+from filegrid.deploy.local_grid import TWISTD
+from filegrid.deploy.local_ports import free_ports
 from tests.functional.case import COMMAND, RealGrid
 
 DOCS = Path(__file__).parents[2] / "docs"

@@ -8,7 +8,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from filegrid.cli.local_grid import TWISTD
+from filegrid.deploy.local_grid import TWISTD
 from tests.functional.case import RealGrid
 from tests.functional.warm import warm_python
 

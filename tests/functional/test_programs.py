@@ -12,7 +12,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from filegrid.cli.environment import read_environment
+from filegrid.deploy.environment import read_environment
 from tests.functional.case import MIB, RealGrid
 
 PROGRAMS = ("aws", "rclone")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
-from filegrid.cli.environment import read_environment
+from filegrid.deploy.environment import read_environment
 from tests.functional.case import MIB, RealGrid
 
 RESTIC = shutil.which("restic")

@@ -8,7 +8,7 @@ import shutil
 import time
 from pathlib import Path
 
-from filegrid.cli.local_grid import LocalGrid
+from filegrid.deploy.local_grid import LocalGrid
 from tests.functional.case import MIB, RealGrid
 
 CHUNK = 2 * MIB

@@ -14,8 +14,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli.local_grid import LocalGrid
-from filegrid.cli.local_home import Shape
+from filegrid.deploy.local_grid import LocalGrid
+from filegrid.deploy.local_home import Shape
 from filegrid.errors import Unavailable
 from filegrid.model import Address
 from filegrid.start import check_port

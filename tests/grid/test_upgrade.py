@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from filegrid import __version__, levels
-from filegrid.cli.heads import has_vote
+from filegrid.cli.commands.heads import has_vote
 from filegrid.client.admin.status import status_document
 from filegrid.client.core.attributes import NOT_KEPT
 from filegrid.client.tree import Report, upload_folder

@@ -6,10 +6,10 @@ import random
 from collections.abc import Callable
 
 from filegrid.chunk.store import Store
-from filegrid.cli.surviving_state import newest
 from filegrid.client.grid import GridClient
 from filegrid.client.tools.fsck import Checker, Finding
 from filegrid.config.settings import Backup
+from filegrid.deploy.surviving_state import newest
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
 from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image

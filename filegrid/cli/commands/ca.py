@@ -1,0 +1,142 @@
+"""`filegrid ca`: the grid's own authority, and the certificates of nodes and users.
+
+Under the home folder: ``ca/`` is the authority, ``certificates/NAME.pem`` what it issued.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Callable
+from pathlib import Path
+from shlex import quote
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import click
+
+from filegrid.cli.app import with_shared_options
+from filegrid.cli.commands.revoke import revoke
+from filegrid.cli.common.authority import authority_folder, certificate_file
+from filegrid.cli.common.output import note, print_json
+from filegrid.errors import AlreadyExists
+from filegrid.model import HOLDERS, Role
+
+if TYPE_CHECKING:
+    from filegrid.net.pki.authority import Authority, Issued
+
+Command = TypeVar("Command", bound=Callable[..., Any])
+
+_Home = click.option(
+    "--home",
+    required=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    help="The grid's folder on this machine; the authority is in its ca/.",
+)
+
+
+def _days(default: int) -> Callable[[Command], Command]:
+    return click.option("--days", type=click.IntRange(min=1), default=default, show_default=True)
+
+
+@click.group()
+def ca() -> None:
+    """The grid's certificate authority, and the certificates of nodes and users."""
+
+
+@ca.command()
+@_Home
+@_days(3650)
+def init(home: Path, days: int) -> None:
+    """Create a certificate authority, and with it the id of a new grid."""
+    from filegrid.net.pki.authority import Authority
+
+    authority = Authority.create(authority_folder(home), uuid.uuid4().hex, days)
+    click.echo(f"authority of grid {authority.grid_id}: {authority.certificate_file}")
+
+
+@ca.command()
+@click.argument("role", type=click.Choice([role.value for role in Role if role in HOLDERS]))
+@click.argument("name")
+@_Home
+@click.option(
+    "--out",
+    type=click.Path(dir_okay=False, path_type=Path),
+    help="Where certificate and key go, in one file.  [default: HOME/certificates/NAME.pem]",
+)
+@click.option(
+    "--host",
+    "hosts",
+    multiple=True,
+    help="A name or address by which programs call it, of a gateway; can be repeated.",
+)
+@_days(365)
+def issue(
+    role: str, name: str, home: Path, out: Path | None, hosts: tuple[str, ...], days: int
+) -> None:
+    """Issue a certificate for the node or user NAME in the given ROLE."""
+    authority = _load(home)
+    file = out or certificate_file(home, name)
+    if file.exists():
+        advice = f"choose another place with --out, or run: filegrid ca renew {quote(str(file))}"
+        raise AlreadyExists("holds a certificate already", str(file), advice=advice)
+    authority.issue(Role(role), name, days=days, hosts=hosts).write(file)
+    click.echo(f"{role} {name}: {file} (its holder needs {authority.certificate_file} as well)")
+
+
+@ca.command()
+@click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(path_type=Path))
+@click.option(
+    "--all", "everything", is_flag=True, help="All in HOME/certificates that were not revoked."
+)
+@_Home
+@_days(365)
+def renew(files: tuple[Path, ...], everything: bool, home: Path, days: int) -> None:
+    """Replace certificates with new ones, with new keys, for the same holders.
+
+    Running services and clients take them up within a second, for their next connections.
+    """
+    if everything == bool(files):
+        raise click.UsageError("name the files to renew, or say --all")
+    authority = _load(home)
+    if everything:
+        files = tuple(sorted((home / "certificates").glob("*.pem")))
+    for file in files:
+        if everything and authority.has_revoked(file):
+            note(f"{file}: was revoked, and is not renewed")
+            continue
+        identity = authority.renew(file, days=days)
+        click.echo(f"{identity}: {file}")
+
+
+@ca.command(name="list")
+@_Home
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
+def list_issued(home: Path, as_json: bool) -> None:
+    """List the newest certificate of every node and user, and when it expires."""
+    authority = _load(home)
+    lines = authority.listing()
+    if as_json:
+        certificates = [_to_json(line) for line in lines]
+        print_json({"grid_id": authority.grid_id, "certificates": certificates})
+        return
+    for line in lines:
+        ends = f"{line.not_after:%Y-%m-%d}"
+        click.echo(f"{line.role.value:8}  {line.name:24}  {ends}  {line.state.value}")
+
+
+def _load(home: Path) -> Authority:
+    from filegrid.net.pki.authority import Authority
+
+    return Authority.load(authority_folder(home))
+
+
+def _to_json(line: Issued) -> dict[str, str]:
+    return {
+        "role": line.role.value,
+        "name": line.name,
+        "serial": line.serial,
+        "not_after": line.not_after.isoformat(),
+        "state": line.state.value,
+    }
+
+
+ca.add_command(with_shared_options(revoke))  # it alone needs the grid

@@ -1,0 +1,212 @@
+"""`filegrid up`, `down`, `start`, `stop` and `kill`: a whole grid on this machine."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+from shlex import quote
+from typing import TYPE_CHECKING
+
+import click
+
+from filegrid.cli.common.output import connect, counted, note, print_json
+from filegrid.errors import GridError, InvalidRequest, Unavailable
+
+if TYPE_CHECKING:
+    from filegrid.deploy.local_grid import LocalGrid
+
+_Home = click.option(
+    "--home",
+    required=True,
+    type=click.Path(file_okay=False, path_type=Path),
+    help="The grid's folder on this machine.",
+)
+_Node = click.argument("node")
+
+_ASK_SECONDS = 5.0
+
+
+def readiness(grid: LocalGrid) -> Callable[[], str | None]:
+    """What says why `grid` does not take writes yet; None once it does, on all that run."""
+
+    def not_ready() -> str | None:
+        expected = {node for node in grid.running() if node not in grid.home.gateways}
+        try:
+            with connect(grid.grid_file, _ASK_SECONDS) as client:
+                status = client.status()
+        except Unavailable as error:
+            return str(error)
+        if status["leader"] is None:
+            return "no head leads yet"
+        there = {
+            server["name"]
+            for server in status["chunk_servers"]
+            if server["state"] not in ("suspect", "dead")
+        }
+        members = [*status["heads"], *status["health"]]
+        there |= {member["name"] for member in members if member["role"] != "down"}
+        if expected - there:
+            return f"waiting for {', '.join(sorted(expected - there))}"
+        roles = {member["role"] for member in status["health"]}
+        if roles and "coordinator" not in roles:
+            return "no health node coordinates yet"
+        return None
+
+    return not_ready
+
+
+def parse_settings(texts: tuple[str, ...]) -> dict[str, str]:
+    """``section.key=value``, each.
+
+    :raises InvalidRequest: where a text is not of this form.
+    """
+    settings: dict[str, str] = {}
+    for text in texts:
+        name, equals, value = text.partition("=")
+        if not equals or "." not in name:
+            raise InvalidRequest("is not section.key=value", f"--set {text}")
+        settings[name.strip()] = value.strip()
+    return settings
+
+
+@click.command()
+@_Home
+@click.option("--heads", type=int, help="How many heads, an odd number.  [default: 3]")
+@click.option("--health", type=int, help="How many health nodes, odd or none.  [default: 3]")
+@click.option("--chunk-servers", type=int, help="How many chunk servers.  [default: 5]")
+@click.option("--racks", type=int, help="Racks that they are spread over.  [default: 3]")
+@click.option(
+    "--gateways",
+    type=click.IntRange(0, 100),
+    help="How many gateways, for programs that speak HTTPS or S3; it can be changed later."
+    "  [default: 1 in a new grid]",
+)
+@click.option(
+    "--base-port", type=int, help="The first node's port, best below 32768.  [default: free ports]"
+)
+@click.option(
+    "--set", "texts", multiple=True, metavar="SECTION.KEY=VALUE", help="A setting; can be repeated."
+)
+@click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
+def up(
+    home: Path, texts: tuple[str, ...], gateways: int | None, as_json: bool, **flags: int | None
+) -> None:
+    """Start a whole grid on this machine; create it first if there is none.
+
+    Returns once the grid takes writes. A grid that was stopped goes on with its data; one that
+    runs is left alone.
+    """
+    from filegrid.deploy.environment import write_environment
+    from filegrid.deploy.local_grid import LocalGrid, Shape
+
+    grid, settings = LocalGrid(home), parse_settings(texts)
+    if grid.exists:
+        grid.check_same(flags, settings)
+        if gateways is not None:
+            grid.keep_gateways(gateways)
+    else:
+        given = {name: value for name, value in flags.items() if value is not None}
+        grid.make(Shape(**given, settings=settings), 1 if gateways is None else gateways)
+    try:
+        grid.start(*grid.nodes)
+    except Unavailable:
+        if not grid.home.created:
+            raise
+    grid.wait_ready(readiness(grid))
+    for failure in grid.failures():  # it takes writes without these
+        note(f"filegrid: {failure}")
+    try:
+        write_environment(grid)
+    except GridError as error:  # the grid is up all the same
+        note(f"filegrid: no key for the gateway: {error}")
+    if as_json:
+        print_json(_to_json(grid))
+    else:
+        click.echo(_how_to_use(grid))
+
+
+def _to_json(grid: LocalGrid) -> dict[str, object]:
+    ports = {**grid.home.ports, **grid.home.gateways}
+    return {
+        "home": str(grid.folder),
+        "grid": str(grid.grid_file),
+        "operator": str(grid.operator_file),
+        "nodes": [
+            {"name": name, "address": f"127.0.0.1:{port}", "pid": grid.pid(name)}
+            for name, port in ports.items()
+        ],
+    }
+
+
+def _how_to_use(grid: LocalGrid) -> str:
+    count = Counter(name.partition("-")[0] for name in grid.nodes)
+    home, operator = quote(str(grid.folder)), quote(str(grid.operator_file))
+    files = [quote(str(grid.folder / name)) for name in ("web.env", "s3.env")]
+    by_https = f"By HTTPS and S3, with the key that is there: set -a; . {files[0]}; . {files[1]}"
+    return "\n".join(
+        [
+            f"The grid in {grid.folder} takes writes: {counted(count['head'], 'head')},"
+            f" {counted(count['health'], 'health node')},"
+            f" {counted(count['chunk'], 'chunk server')}. Use it with:",
+            f"  export FILEGRID_GRID={quote(str(grid.grid_file))}",
+            "  filegrid put LOCAL /path",
+            "  filegrid status",
+            *([by_https] if grid.home.gateways else []),
+            f"What only an operator may do: --grid {operator}",
+            f"Stop it with: filegrid down --home {home}",
+        ]
+    )
+
+
+@click.command()
+@_Home
+def down(home: Path) -> None:
+    """Stop a whole grid on this machine cleanly; its data stays."""
+    from filegrid.deploy.local_grid import LocalGrid
+
+    LocalGrid(home).down()
+
+
+@click.command()
+@_Node
+@_Home
+@click.option("--create", is_flag=True, help="Let a chunk server make the folders of new disks.")
+def start(node: str, home: Path, create: bool) -> None:
+    """Start one NODE of a grid on this machine."""
+    from filegrid.deploy.local_grid import LocalGrid
+    from filegrid.deploy.local_home import role_of
+
+    if create and role_of(node) != "chunk":
+        raise InvalidRequest("only a chunk server may make its folders again", node)
+
+    grid = LocalGrid(home)
+    if grid.pid(node) is not None:
+        note(f"{node} runs already")
+    grid.start(node, create=create)
+
+
+@click.command()
+@_Node
+@_Home
+def stop(node: str, home: Path) -> None:
+    """Stop one NODE of a grid on this machine cleanly (SIGTERM)."""
+    from filegrid.deploy.local_grid import LocalGrid
+
+    grid = LocalGrid(home)
+    if grid.pid(node) is None:
+        note(f"{node} does not run")
+    grid.stop(node)
+
+
+@click.command()
+@_Node
+@_Home
+def kill(node: str, home: Path) -> None:
+    """Kill one NODE of a grid on this machine (SIGKILL), as a crash would."""
+    from filegrid.deploy.local_grid import LocalGrid
+
+    grid = LocalGrid(home)
+    if grid.pid(node) is None:
+        note(f"{node} does not run")
+    grid.kill(node)

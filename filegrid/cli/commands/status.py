@@ -1,0 +1,282 @@
+"""`filegrid status` and `filegrid fsck`: how the grid is."""
+
+from __future__ import annotations
+
+import json
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from filegrid.cli.commands.ls import local_time
+from filegrid.cli.common.connection import as_json, grid_paths, open_grid
+from filegrid.cli.common.output import error_line, human_bytes, note, print_json, shown
+from filegrid.errors import IntegrityError, Unavailable
+
+if TYPE_CHECKING:
+    from filegrid.client.blocking import Grid
+    from filegrid.client.tools.fsck import Finding, Summary
+
+_SERVER_TITLES = (
+    *("chunk server", "state", "rack", "address"),
+    *("used", "free", "chunks", "cpu", "verified"),
+)
+
+LOOK_SECONDS = 2.0
+"""Between two looks of who watches: as often as chunk servers tell of themselves, or so."""
+
+DAMAGED = 1
+"""fsck's exit code where nothing is lost and something is not as it should be."""
+
+
+@click.command()
+@click.option("--watch", is_flag=True, help="Show it again every 2 s, until Ctrl-C.")
+@as_json
+@click.pass_context
+def status(ctx: click.Context, watch: bool, as_json: bool) -> None:
+    """Show the state of the grid. With no leader, the exit code is 5.
+
+    With --watch and --json each state is one line.
+    """
+    with open_grid() as grid:
+        if watch:
+            _watch(grid, as_json)
+        state = grid.status()
+    if as_json:
+        print_json(state)
+    else:
+        show_status(state)
+    for warning in state["warnings"]:
+        note(f"warning: {warning}")
+    if state["leader"] is None:
+        ctx.exit(Unavailable.exit_code)
+
+
+def _watch(grid: Grid, as_json: bool) -> None:
+    """Until Ctrl-C."""
+    for state in looks(grid):
+        if isinstance(state, Unavailable):
+            note(error_line(state))
+        elif as_json:
+            click.echo(json.dumps(state))
+        else:
+            click.clear()  # on a terminal alone
+            show_status(state)
+        sys.stdout.flush()
+
+
+def looks(grid: Grid) -> Iterator[dict[str, Any] | Unavailable]:
+    """The state of the grid, again and again; also while it cannot be reached."""
+    while True:
+        try:
+            yield grid.status()
+        except Unavailable as error:
+            yield error
+        time.sleep(LOOK_SECONDS)
+
+
+def show_status(state: dict[str, Any]) -> None:
+    leader = state["leader"] or "none: no changes are possible now"
+    chunks = state["chunks"]
+    click.echo(f"grid    {state['grid_id']}")
+    click.echo(f"leader  {leader}, epoch {state['epoch']}")
+    click.echo(f"state   {state['condition']}")
+    for reason in state["because"]:
+        click.echo(f"        {shown(reason)}")
+    click.echo(f"files   {state['files']}, {human_bytes(state['bytes'])}")
+    others = [
+        f"{chunks[name]} {name.replace('_', '-')}"
+        for name in ("under_replicated", "missing", "corrupt", "in_one_rack", "repairing")
+        if chunks[name]
+    ]
+    counts = ", ".join([f"{chunks['healthy']} healthy", *others])
+    click.echo(f"chunks  {chunks['total']}: {counts}")
+    click.echo(f"rights  {rights_line(state['rights'])}")
+    click.echo(f"release {releases(state)}")
+    for one in state["upgrade"]["waits_for"]:
+        click.echo(f"        the upgrade waits for {one['head']}: {one['reason']}")
+    if state["backups"]["interval_seconds"]:
+        click.echo(f"backups {backup_line(state['backups'])}")
+    for work in state["work"]:
+        click.echo(work_line(work))
+    if state["heads"]:
+        click.echo()
+        rows = [
+            (head["name"], head["role"], head["address"], str(head["log_index"]))
+            for head in state["heads"]
+        ]
+        table(("head", "role", "address", "log index"), rows)
+    if state["health"]:
+        click.echo()
+        members = [(one["name"], one["role"], one["address"]) for one in state["health"]]
+        table(("health", "role", "address"), members)
+    if state["verdicts"]:
+        click.echo()
+        for event in state["verdicts"]:
+            click.echo(event_line(event))
+    if state["chunk_servers"]:
+        click.echo()
+        table(
+            _SERVER_TITLES,
+            [server_row(server) for server in state["chunk_servers"]],
+        )
+
+
+def rights_line(rights: dict[str, Any]) -> str:
+    """Who may do what, in short."""
+    if rights["open"]:
+        return "everybody may do everything: nothing is granted"
+    return f"{rights['grants']} granted, see 'filegrid grant ls'"
+
+
+def releases(state: dict[str, Any]) -> str:
+    """What the nodes run; by name where it is not the same everywhere."""
+    nodes: dict[str, list[str]] = {}
+    for one in [*state["heads"], *state["health"], *state["chunk_servers"]]:
+        if one["release"]:
+            nodes.setdefault(one["release"], []).append(one["name"])
+    if not nodes:
+        return "not told: the leading head runs 0.1.0" if state["leader"] else "not known now"
+    if len(nodes) == 1:
+        return "".join(nodes)
+    return "; ".join(f"{release}: {', '.join(names)}" for release, names in sorted(nodes.items()))
+
+
+def backup_line(backups: dict[str, Any]) -> str:
+    """How it stands with the copies of the metadata that the grid keeps in itself."""
+    if not backups["kept"]:
+        return f"none kept in the grid yet, one every {backups['interval_seconds']} s"
+    size = human_bytes(backups["last_bytes"])
+    return f"{backups['kept']} kept in the grid, the last of {local_time(backups['last'])}, {size}"
+
+
+def work_line(work: dict[str, Any]) -> str:
+    """What goes on by itself, and how far it is."""
+    what = f"{work['kind']} of {work['server']}" if work["server"] else work["kind"]
+    left = f"{human_bytes(work['bytes_left'])} left"
+    if work["chunks_left"]:
+        left = f"{work['chunks_left']} chunks, {left}"
+    if work["waits_for"]:
+        left += f", waits: {work['waits_for']}"
+    elif work["seconds_left"] and work["seconds_left"] >= 1:
+        left += f", some {timedelta(seconds=round(work['seconds_left']))} at most speed"
+    return f"{what}: {left}"
+
+
+def event_line(event: dict[str, Any]) -> str:
+    from filegrid.client.admin.status import event_text
+
+    evidence = "; ".join(f"{name}: {why}" for name, why in event["evidence"].items())
+    text = shown(event_text(event))
+    return f"{local_time(event['at'])}  {text}{f' ({shown(evidence)})' if evidence else ''}"
+
+
+def server_row(server: dict[str, Any]) -> tuple[str, ...]:
+    used = max(0, server["capacity_bytes"] - server["free_bytes"])
+    return (
+        server["name"],
+        server["state"],
+        server["rack"],
+        server["address"],
+        human_bytes(used),
+        human_bytes(server["free_bytes"]),
+        str(server["chunks"]),
+        f"{server['cpu_percent']:.0f}%",
+        verified(server),
+    )
+
+
+def verified(server: dict[str, Any]) -> str:
+    """Since when all of a chunk server's replicas were read back, or how many were not yet."""
+    scrub = server["scrub"]
+    if scrub["never_verified"]:
+        return f"{scrub['never_verified']} not yet"
+    return f"since {local_time(scrub['oldest_verified'])}" if scrub["oldest_verified"] else "-"
+
+
+def table(titles: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> None:
+    widths = [max(map(len, column)) for column in zip(titles, *rows, strict=True)]
+    for row in (titles, *rows):
+        cells = (cell.ljust(width) for cell, width in zip(row, widths, strict=True))
+        click.echo("  ".join(cells).rstrip())
+
+
+@click.command()
+@click.argument("path", callback=grid_paths, default="/")
+@click.option("--verify", is_flag=True, help="Have every replica read and compared.")
+@as_json
+@click.pass_context
+def fsck(ctx: click.Context, path: str, verify: bool, as_json: bool) -> None:
+    """List chunks of PATH and below that are under-replicated, missing or corrupt.
+
+    The exit code is 0 only where all is well: 6 where something is missing or corrupt, 1 where
+    replicas are too few or cannot be reached. Corrupt replicas that --verify finds are made anew
+    by the grid. What is in the trash it leaves to scrubbing.
+    """
+    from filegrid.client.tools.fsck import Checker
+
+    findings: list[Finding] = []
+
+    def found(finding: Finding) -> None:
+        findings.append(finding)
+        if not as_json:
+            click.echo(finding_line(finding))
+
+    with open_grid() as grid:
+        checker = Checker(grid.client, found)
+        grid.runner.run(lambda: checker.verify(path) if verify else checker.ask(path))
+    summary = checker.summary
+    ok = not findings and not summary.incomplete
+    if as_json:
+        print_json(fsck_document(summary, findings, ok))
+    else:
+        show_summary(summary, ok, verify)
+    if not ok:
+        ctx.exit(fsck_code(summary))
+
+
+def finding_line(finding: Finding) -> str:
+    trouble = finding.trouble.value.replace("_", "-")
+    path = shown(finding.path) if finding.path else "(in the trash)"
+    documents = [replica.document() for replica in finding.replicas]
+    replicas = ", ".join(f"{one['server']} {one['state']}" for one in documents)
+    since = f", for {finding.waiting_seconds:.0f} s" if finding.waiting_seconds else ""
+    return (
+        f"{path}: chunk {finding.index} is {trouble}: {replicas or 'no replica is known'}"
+        f" ({finding.wanted} wanted{since})"
+    )
+
+
+def fsck_document(summary: Summary, findings: list[Finding], ok: bool) -> dict[str, Any]:
+    from filegrid.client.tools.fsck import Trouble
+
+    document: dict[str, Any] = {
+        "checked_files": summary.files,
+        "checked_chunks": summary.chunks,
+        "checked_replicas": summary.replicas,
+    }
+    for trouble in Trouble:
+        document[trouble.value] = [one.document() for one in findings if one.trouble is trouble]
+    return {**document, "ok": ok}
+
+
+def show_summary(summary: Summary, ok: bool, verify: bool) -> None:
+    looked_at = f"{summary.files} files, {summary.chunks} chunks"
+    if verify:
+        looked_at += f", {summary.replicas} replicas read"
+    if summary.incomplete:
+        note("warning: some chunk servers have not told yet what they hold")
+    troubles = ", ".join(
+        f"{count} {trouble.value.replace('_', '-')}" for trouble, count in summary.troubles.items()
+    )
+    click.echo(f"{looked_at}: {'all is well' if ok else troubles or 'not all is known'}")
+
+
+def fsck_code(summary: Summary) -> int:
+    from filegrid.client.tools.fsck import Trouble
+
+    lost = summary.troubles.keys() & {Trouble.CORRUPT, Trouble.MISSING}
+    return IntegrityError.exit_code if lost else DAMAGED

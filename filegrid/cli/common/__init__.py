@@ -1,0 +1,1 @@
+"""Output, argument types and other helpers that the subcommands share."""

@@ -1,0 +1,208 @@
+"""The folder of one node or user on a machine that belongs to a grid.
+
+========================  ====================================================================
+``certificate.pem``       its certificate and key (0600)
+``ca.pem``                by which it knows the others
+``ROLE.toml``             the settings of a head, chunk server or health node; of users
+                          ``grid.toml``
+``data/``                 a node's data
+``filegrid-ROLE.service`` a unit for systemd that starts the node
+``joining.pem``           the new key, while the grid has not certified it
+========================  ====================================================================
+"""
+
+from __future__ import annotations
+
+import os
+import pwd
+import random
+import uuid
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
+
+from filegrid.cli.commands.config import filled, unit
+from filegrid.cli.common.authority import authority_folder, certificate_file
+from filegrid.cli.common.output import note
+from filegrid.config.schema import Toml, keys, parse_text, write_toml
+from filegrid.config.settings import Settings, check_overrides, load
+from filegrid.deploy.executables import twistd
+from filegrid.deploy.node_address import find_address, listen_for
+from filegrid.errors import AlreadyExists, InvalidRequest
+from filegrid.model import USERS, Address, Identity, Peer, Role
+from filegrid.net.pki.authority import Authority, Certificate, write_whole
+from filegrid.net.pki.certificates import Key, grid_of, key_to_pem, to_pem
+from filegrid.protocol.wire.joining_pb2 import Enrolled
+from filegrid.storage.data_folder import DataFolder
+from filegrid.storage.disk import RealDisk
+
+CERTIFICATE = "certificate.pem"
+AUTHORITY = "ca.pem"
+_KEY = "joining.pem"
+
+
+class JoinedHome:
+    """Made before the grid is asked, so that nobody joins in vain.
+
+    :param address: where others are to reach a node; None finds one.
+    :param heads: of the grid.
+    :param settings: texts by ``section.key`` that the person gave.
+    :ivar key: of the node or user; the same one until it is certified.
+    :ivar address: where others are to reach a node; None of a user.
+    :ivar unit_file: for systemd, once all is written; None of a user.
+    :raises AlreadyExists: where somebody joined there already.
+    :raises InvalidRequest: where address or settings cannot be used.
+    """
+
+    def __init__(
+        self,
+        folder: Path,
+        role: Role,
+        *,
+        address: str | None,
+        heads: Sequence[Address],
+        settings: Mapping[str, str],
+    ) -> None:
+        self._folder = folder.absolute()
+        self._role = role
+        self.config_file = self._folder / ("grid.toml" if role in USERS else f"{role.value}.toml")
+        self._settings = settings
+        check_overrides(settings, "--set")
+        self.address: Address | None = None
+        self.unit_file: Path | None = None
+        if role not in USERS:
+            self.address = Address.parse(address) if address else find_address(role, heads)
+        elif address or settings:
+            raise InvalidRequest(f"{role.value}s have no address and no settings of a node")
+        for name in (CERTIFICATE, AUTHORITY, self.config_file.name):
+            is_begun = (self._folder / _KEY).exists() and name != CERTIFICATE
+            if (self._folder / name).exists() and not is_begun:
+                raise AlreadyExists(
+                    "somebody joined here already", str(folder / name), advice="name a new folder"
+                )
+        self.key = self._load_key()
+
+    def fill(self, enrolled: Enrolled) -> list[str]:
+        """Write all files, the certificate last: until then this can be done again.
+
+        :returns: the command with which it goes on.
+        """
+        authority = x509.load_der_x509_certificate(enrolled.authority)
+        chain = [x509.load_der_x509_certificate(one) for one in enrolled.certificates]
+        write_whole(self._folder / AUTHORITY, to_pem(authority), mode=0o644)
+        if self.address is None:
+            command = self._fill_for_user(enrolled, grid_of(authority))
+        else:
+            identity = Identity(grid_of(authority), self._role, enrolled.name)
+            command = self._fill_for_node(enrolled, identity, self.address)
+        certificate = Certificate(b"".join(map(to_pem, chain)), key_to_pem(self.key))
+        certificate.write(self._folder / CERTIFICATE)
+        (self._folder / _KEY).unlink()
+        return command
+
+    def _fill_for_user(self, enrolled: Enrolled, grid_id: str) -> list[str]:
+        grid: dict[str, Toml] = {"id": grid_id, "heads": list(enrolled.heads)}
+        if chunk_bytes := enrolled.settings.get("grid.chunk_bytes"):
+            grid["chunk_bytes"] = int(chunk_bytes)
+        tls: dict[str, Toml] = {"certificate": CERTIFICATE, "authority": AUTHORITY}
+        write_whole(self.config_file, write_toml({"grid": grid, "tls": tls}).encode(), mode=0o644)
+        return ["filegrid", "status", "--grid", str(self.config_file)]
+
+    def _fill_for_node(self, enrolled: Enrolled, identity: Identity, address: Address) -> list[str]:
+        role, listen = identity.role.value, listen_for(address)
+        own = [str(address)] if identity.role is Role.HEAD else []
+        values: dict[str, Toml] = {
+            "node.data": "data",
+            "node.heads": list(dict.fromkeys([*enrolled.heads, *own])),
+            "node.health": list(enrolled.health),
+            **self._values(role, enrolled.settings),
+            "node.name": identity.name,
+            "node.listen": str(listen),
+            "node.advertise": "" if listen == address else str(address),
+            "tls.certificate": CERTIFICATE,
+            "tls.authority": AUTHORITY,
+        }
+        if identity.role is Role.HEALTH and "node.health" not in self._settings:
+            values["node.health"] = _with(enrolled.health, Peer(identity.name, address))
+        write_whole(self.config_file, filled(role, values).encode(), mode=0o644)
+        settings = load(self.config_file, role)
+        if identity.role is Role.CHUNK:
+            _make_data(settings, identity)
+        service = f"filegrid-{role}"
+        self.unit_file = self._folder / f"{service}.service"
+        text = unit(self.config_file, user=pwd.getpwuid(os.geteuid()).pw_name)
+        write_whole(self.unit_file, text.encode(), mode=0o644)
+        return [*twistd(), service, "--config", str(self.config_file)]
+
+    def _values(self, role: str, shared: Mapping[str, str]) -> dict[str, Toml]:
+        """What the grid and the person say, as far as nodes of this role and release read it."""
+        texts = {**shared, **self._settings}
+        return {
+            key.dotted: parse_text(key, texts[key.dotted])
+            for key in keys(Settings, role)
+            if key.dotted in texts
+        }
+
+    def _load_key(self) -> Key:
+        """That of an earlier try, whose answer may have been lost, or a new one."""
+        file = self._folder / _KEY
+        try:
+            found = load_pem_private_key(file.read_bytes(), None)
+        except FileNotFoundError:
+            found = ec.generate_private_key(ec.SECP256R1())
+            write_whole(file, key_to_pem(found), mode=0o600)
+        except (TypeError, ValueError):
+            raise InvalidRequest("is damaged", str(file), advice="remove it") from None
+        assert isinstance(found, ec.EllipticCurvePrivateKey)  # written above
+        return found
+
+
+def create(
+    folder: Path, name: str, address: str, settings: Mapping[str, str]
+) -> tuple[list[str], Path, Path]:
+    """A new grid: its authority, its first head and an operator; nothing is started.
+
+    :returns: how the head is started, its unit for systemd, and the operator's configuration.
+    """
+    home = JoinedHome(folder, Role.HEAD, address=address, heads=(), settings=settings)
+    authority = Authority.create(authority_folder(folder), uuid.uuid4().hex)
+    made = authority.certify(Role.HEAD, name, home.key.public_key())
+    heads = [str(home.address)]
+    command = home.fill(
+        Enrolled(
+            name=name,
+            certificates=[made.public_bytes(Encoding.DER)],
+            authority=authority.certificate.public_bytes(Encoding.DER),
+            heads=heads,
+        )
+    )
+    operator = certificate_file(folder, "operator")
+    authority.issue(Role.OPERATOR, "operator").write(operator)
+    config = folder.absolute() / "operator.toml"
+    tls: dict[str, Toml] = {
+        "certificate": str(operator.relative_to(folder)),
+        "authority": str(authority.certificate_file.relative_to(folder)),
+    }
+    text = write_toml({"grid": {"id": authority.grid_id, "heads": heads}, "tls": tls})
+    write_whole(config, text.encode(), mode=0o644)
+    assert home.unit_file is not None
+    return command, home.unit_file, config
+
+
+def _with(peers: Sequence[str], peer: Peer) -> list[str]:
+    """All health nodes; says so where the others do not know this one."""
+    if str(peer) not in peers:
+        note(f"name it in node.health of every head and health node, and start those anew: {peer}")
+    others = [str(one) for one in map(Peer.parse, peers) if one.name != peer.name]
+    return [*others, str(peer)]
+
+
+def _make_data(settings: Settings, identity: Identity) -> None:
+    """What --create does: from now on an empty folder is a disk that is not mounted."""
+    for path in (settings.node.data, *settings.node.disks):
+        DataFolder.open(
+            RealDisk(), str(path), identity=identity, create=True, rng=random.SystemRandom()
+        ).close()

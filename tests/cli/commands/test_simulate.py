@@ -1,0 +1,100 @@
+"""`filegrid simulate`, as a user runs it."""
+
+from __future__ import annotations
+
+import json
+import multiprocessing
+import shlex
+import time
+
+from click.testing import CliRunner, Result
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.chunk.inventory import Inventory
+from filegrid.cli.app import cli
+from filegrid.cli.commands import simulate
+from filegrid.simulation import campaign, world
+from filegrid.simulation.scenario import Scenario
+
+
+class Simulate(SynchronousTestCase):
+    def simulate(self, *arguments: str) -> Result:
+        return CliRunner().invoke(cli, ["simulate", *arguments])
+
+    def test_well(self) -> None:
+        """A line for each seed, and 0."""
+        done = self.simulate("--seeds", "1-2", "--minutes", "0.05", "--jobs", "1")
+        self.assertEqual(done.exit_code, 0, done.output)
+        self.assertIn("seed 1: ok", done.output)
+        self.assertIn("seed 2: ok", done.output)
+
+    def test_broken(self) -> None:
+        """The first broken promise, its seed, what happened, and the line that repeats it."""
+
+        def forgetful(inventory: Inventory, *chunks: object) -> None:
+            """A chunk server that never tells what it has."""
+
+        self.patch(Inventory, "add", forgetful)
+        arguments = ("--seed", "3", "--minutes", "0.05", "--jobs", "1", "--faults", "kill-chunk")
+        few = ("--faults", "kill-chunk", "--only", "")  # it fails without any
+        done = self.simulate(*arguments)
+        self.assertEqual(done.exit_code, 1, done.output)
+        self.assertIn("broken: ", done.output)
+        again = done.output.splitlines()[-1].removeprefix("repeat it with: ")
+        self.assertEqual(shlex.split(again), ["filegrid", "simulate", *arguments[:4], *few])
+        document = json.loads(self.simulate(*arguments, "--no-shrink", "--json").output)
+        self.assertFalse(document["ok"])
+        self.assertEqual(document["runs"][0]["seed"], 3)
+        self.assertTrue(document["runs"][0]["promise"])
+
+    def test_shrinking_is_bounded(self) -> None:
+        """The time limit stops an attempt midway, and the best result so far is printed."""
+
+        def run(scenario, seed):
+            if scenario.strikes is not None and len(scenario.strikes) < 3:
+                time.sleep(60)
+            return campaign.Result(
+                seed=seed, promise="a promise", detail="", told=[], operations=0, unknown=0,
+                refused=0, strikes={}, longest_pause_seconds=0, simulated_seconds=0, digest="",
+            )  # fmt: skip
+
+        self.patch(simulate, "run", run)
+        done = self.simulate("--seed", "3", "--only", "1,2,3,4,5,6", "--shrink-seconds", "2")
+        self.assertEqual(done.exit_code, 1, done.output)
+        self.assertIn("trying 3 of 6", done.output)
+        self.assertEqual(done.output.split()[-4:], ["--seed", "3", "--only", "4,5,6"])
+        self.assertEqual(multiprocessing.active_children(), [])
+
+    def test_attempts_are_independent(self) -> None:
+        """An attempt does not see the simulated databases of the attempt before it."""
+        self.patch(Inventory, "add", lambda inventory, *chunks: None)
+        self.patch(world, "CALM_SECONDS", 10.0)
+        scenario = Scenario(seconds=1.0, faults=())
+        expected = simulate.run(scenario, 3).promise
+        self.assertTrue(expected)
+        for _ in range(2):
+            self.assertEqual(simulate.broken_promise(scenario, 3, 60), expected)
+
+    def test_varied(self) -> None:
+        """Each seed draws its own sizes, which are told, and repeated with --vary."""
+        self.patch(Inventory, "add", lambda inventory, *chunks: None)
+        self.patch(world, "CALM_SECONDS", 10.0)  # for which it waits in vain
+        arguments = ("--seed", "3", "--minutes", "0.05", "--vary", "--no-shrink")
+        done = self.simulate(*arguments, "--jobs", "1")
+        self.assertEqual(done.exit_code, 1, done.output)
+        self.assertRegex(done.output, r"seed 3 of \d\+\d heads, \d servers")
+        again = done.output.splitlines()[-1].removeprefix("repeat it with: ")
+        self.assertEqual(shlex.split(again), ["filegrid", "simulate", *arguments[:-1]])
+
+    def test_usage(self) -> None:
+        """Seeds and faults that there are not are refused, and it is said what there is."""
+        for arguments, told in (
+            (("--seeds", "9-3"), "9-3 is empty"),
+            (("--seeds", "x"), "neither a number nor a range"),
+            (("--faults", "earthquake"), "kill-head"),
+            (("--only", "1,b"), "no list of numbers"),
+            (("--vary", "--chunk-servers", "4"), "--vary draws what --chunk-servers says"),
+        ):
+            done = self.simulate(*arguments)
+            self.assertEqual(done.exit_code, 2)
+            self.assertIn(told, done.output)

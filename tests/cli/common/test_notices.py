@@ -1,0 +1,62 @@
+"""What commands say of a grid that does not answer, and of certificates that end."""
+
+from __future__ import annotations
+
+import time
+from datetime import datetime, timezone
+from types import SimpleNamespace
+from typing import Any
+
+from filegrid.cli.common import notices
+from tests.grid.case import GridCase
+
+
+class WaitingTests(GridCase):
+    heads = 3
+    chunk_servers = 3
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.said: list[str] = []
+        self.patch(notices, "note", self.said.append)
+
+    def test_well(self) -> None:
+        """Nothing is said of a grid that answers."""
+        self.run_(notices.tell_of_waiting(self.client))
+        self.assertEqual(self.said, [])
+
+    def test_stopped(self) -> None:
+        """Where no head is there, each is named with the reason."""
+        self.grid.advance(5)
+        for head in self.grid.heads:
+            head.kill()
+        self.run_(notices.tell_of_waiting(self.client))
+        (line,) = self.said
+        self.assertIn("filegrid: no head can be reached (head-1:7000: ", line)
+        self.assertIn("waiting for it, up to 30 s", line)
+        for head in self.grid.heads:
+            self.grid.wait(head.start())
+        self.grid.advance(5)
+
+    def test_no_leader(self) -> None:
+        """A head alone cannot lead."""
+        self.grid.advance(5)
+        for head in self.grid.heads[1:]:
+            head.kill()
+        self.grid.advance(5)
+        self.run_(notices.tell_of_waiting(self.client))
+        (line,) = self.said
+        self.assertIn("filegrid: no head leads yet", line)
+        for head in self.grid.heads[1:]:
+            self.grid.wait(head.start())
+        self.grid.advance(5)
+
+    def test_certificate(self) -> None:
+        """One that ends within a week is told of."""
+        for days, count in ((30, 0), (1, 1)):
+            ends = datetime.fromtimestamp(time.time() + days * 86400, timezone.utc)
+            client = SimpleNamespace(certificate_expires_at=ends)
+            grid: Any = SimpleNamespace(client=client, runner=SimpleNamespace(post=lambda _: None))
+            notices.tell(grid)
+            self.assertEqual(len(self.said), count, self.said)
+        self.assertIn(f"your certificate ends on {ends:%Y-%m-%d}", self.said[0])

@@ -1,0 +1,65 @@
+"""What a transfer says of itself on a terminal."""
+
+from __future__ import annotations
+
+import io
+import sys
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.cli.common.progress import SPEED_SECONDS, Tally, progress
+from filegrid.client.tree import Usage
+
+MB = 1000 * 1000
+
+
+class Tallies(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.now = 100.0
+        self.tally = Tally(lambda: self.now)
+
+    def test_total(self) -> None:
+        """A total that still grows says so; once all was counted the time left is known."""
+        for _ in range(3):
+            self.tally.expected(MB)
+        self.tally.moved(MB)
+        self.tally.ended()
+        self.now += 2
+        self.assertEqual(self.tally.line(), "1/3+ files, 1.0 MB/3.0 MB+, 500.0 kB/s")
+        self.tally.counted(Usage(files=10, bytes=10 * MB))
+        self.assertEqual(self.tally.line(), "1/10 files, 1.0 MB/10.0 MB, 500.0 kB/s, 0:00:18 left")
+
+    def test_speed(self) -> None:
+        """What was there already, or fits into a buffer at once, is no speed; nor is a pause."""
+        self.tally.counted(Usage(files=1, bytes=100 * MB))
+        self.tally.kept(50 * MB)
+        self.tally.moved(MB)
+        self.assertEqual(self.tally.line(), "51.0 MB/100.0 MB")
+        self.now += 2
+        self.assertIn("500.0 kB/s", self.tally.line())
+        for _ in range(4):
+            self.now += SPEED_SECONDS
+            line = self.tally.line()
+        self.assertTrue(line.endswith("0 bytes/s"), line)
+
+    def test_stream(self) -> None:
+        """Of what nobody knows the length, there is no total."""
+        self.tally.moved(MB)
+        self.now += 1
+        self.assertEqual(self.tally.line(), "1.0 MB, 1.0 MB/s")
+
+
+class Terminal(io.StringIO):
+    def isatty(self) -> bool:
+        return True
+
+
+class Shown(SynchronousTestCase):
+    def test_typed(self) -> None:
+        """Nothing is drawn over what somebody types."""
+        for is_typed in (False, True):
+            terminal = Terminal()
+            self.patch(sys, "stderr", terminal)
+            with progress("/f", is_typed=is_typed) as report:
+                report.moved(1)
+            self.assertEqual(terminal.getvalue() == "", is_typed)
