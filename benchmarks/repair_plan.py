@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from filegrid.head.healing.planning import Work, plan
+from filegrid.head.healing.replication_plan import Work, plan
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.placement import Candidate

@@ -6,15 +6,15 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from filegrid.config.settings import Settings
+from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.disk_space import DiskSpace
-from filegrid.head.log.damage import Guard
-from filegrid.head.log.headlog import HeadLog
+from filegrid.head.log.corruption import Guard
+from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.log.upgrade import Upgrade
 from filegrid.head.recovery.backups import Backups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.verdicts import HealthVerdicts
 from filegrid.model import Identity
 from filegrid.net.election_driver import Council
 from filegrid.net.rpc.dial import DataPool

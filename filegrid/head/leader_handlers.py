@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from filegrid.head.access import Access
-from filegrid.head.complaints import Complaints
+from filegrid.head.api.accounts import Access
+from filegrid.head.api.allocation import Placing
+from filegrid.head.api.enrollment import Joining
+from filegrid.head.api.failure_reports import Complaints
+from filegrid.head.api.files import Verbs
+from filegrid.head.api.listings import Listings
+from filegrid.head.api.manifests import Manifests
+from filegrid.head.api.operations import Operations
+from filegrid.head.api.permissions import Grants
+from filegrid.head.api.shares import Shares
 from filegrid.head.context import HeadContext
-from filegrid.head.joining import Joining
 from filegrid.head.leader_workers import LeaderWorkers
-from filegrid.head.listings import Listings
-from filegrid.head.manifests import Manifests
-from filegrid.head.operations import Operations
-from filegrid.head.placing import Placing
-from filegrid.head.rights import Grants
-from filegrid.head.shares import Shares
 from filegrid.head.status import StatusReport
 from filegrid.head.term import Term
-from filegrid.head.verbs import Verbs
 from filegrid.net.rpc.calls import methods_of
 
 

@@ -2,23 +2,23 @@
 
 from __future__ import annotations
 
-from filegrid.head.access_keys import KeyUse
+from filegrid.head.api.access_keys import KeyUse
+from filegrid.head.api.tickets import Tickets
+from filegrid.head.api.watches import Watches
 from filegrid.head.context import HeadContext
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.expiry import Expiry
+from filegrid.head.healing.extent_merger import Wholes
 from filegrid.head.healing.healing import Healing
-from filegrid.head.healing.settling import Settling
-from filegrid.head.healing.wholes import Wholes
-from filegrid.head.hot import Hot
+from filegrid.head.inline.cache import Hot
+from filegrid.head.inline.flusher import Settling
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.deposit import Deposit
-from filegrid.head.servers.hearing import Hearing
-from filegrid.head.servers.reach import Reach
+from filegrid.head.servers.connectivity import Hearing
+from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.reachability import Reach
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.term import Term
-from filegrid.head.tickets import Tickets
-from filegrid.head.watches import Watches
 from filegrid.head.worker import Periodic, Worker
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import journal_pb2 as journal

@@ -10,8 +10,8 @@ from twisted.logger import Logger
 
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest, NotLeader
-from filegrid.head import rights
-from filegrid.head.access_keys import acting
+from filegrid.head.api import permissions
+from filegrid.head.api.access_keys import acting
 from filegrid.head.context import HeadContext
 from filegrid.head.leader_handlers import LeaderHandlers
 from filegrid.head.leader_workers import LeaderWorkers
@@ -117,7 +117,7 @@ class Leadership:
         self._need_lead()
         revocations = self._head.runtime.revocations
         caller = acting(name, caller, self._head.namespace, revocations, self.term.log_time_ms)
-        rights.check(name, caller, self._head.namespace)
+        permissions.check(name, caller, self._head.namespace)
         try:
             answer = await self._handlers.methods[name].handle(caller, request)
         except OverflowError as error:  # SQLite takes none above 63 bits

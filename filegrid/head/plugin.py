@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.application.service import IService
 
-from filegrid.head.opening import open_head
 from filegrid.head.service import Head
+from filegrid.head.startup import open_head
 from filegrid.model import Role
 from filegrid.service.node import NodeService, Opening
 from filegrid.service.options import ServiceOptions

@@ -13,26 +13,26 @@ from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest
-from filegrid.head.addresses import HeadAddresses, other_heads
+from filegrid.head.api.frame_limit import cut
+from filegrid.head.api.routing import Routing
+from filegrid.head.cluster.addresses import HeadAddresses, other_heads
+from filegrid.head.cluster.standby import Standby
+from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.context import HeadContext
 from filegrid.head.disk_space import DiskSpace
-from filegrid.head.fitting import cut
 from filegrid.head.leadership import Leadership
-from filegrid.head.log.ahead import Ahead
-from filegrid.head.log.catching_up import StateSender
-from filegrid.head.log.damage import Guard
-from filegrid.head.log.headlog import HeadLog
+from filegrid.head.log.corruption import Guard
+from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import Journal
+from filegrid.head.log.preallocation import Ahead
 from filegrid.head.log.rollback import RollbackDetector
+from filegrid.head.log.state_transfer import StateSender
 from filegrid.head.recovery.backups import Backups
 from filegrid.head.recovery.lineage import STATE
-from filegrid.head.revoked import Revoked
-from filegrid.head.routing import Routing
+from filegrid.head.revocations import Revoked
+from filegrid.head.servers.connectivity import heard
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.hearing import heard
-from filegrid.head.standby import Standby
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.verdicts import HealthVerdicts
 from filegrid.model import CLIENTS, HEADS, OPERATORS, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.certificate_renewal import ASK_SECONDS

@@ -5,18 +5,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from filegrid.config.settings import Settings
+from filegrid.head.cluster.followers import OtherHeads
+from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.healing.healing import Healing
 from filegrid.head.log.upgrade import Upgrade
-from filegrid.head.other_heads import OtherHeads
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.reach import Reach
+from filegrid.head.servers.reachability import Reach
 from filegrid.head.servers.server import Server
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import Standing, View
-from filegrid.head.verdicts import HealthVerdicts
 from filegrid.levels import RELEASES, Level, release_of
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.runtime import Runtime

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from filegrid.head.cluster.followers import OtherHeads
 from filegrid.head.context import HeadContext
-from filegrid.head.log.ledger import Ledger
-from filegrid.head.log.shipping import Shipping
-from filegrid.head.other_heads import OtherHeads
+from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.replication import Shipping
 from filegrid.model import Epoch
 from filegrid.net.tasks import Tasks
 

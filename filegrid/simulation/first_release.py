@@ -93,4 +93,4 @@ def _as_known(entry: journal.Entry) -> journal.Entry:
 
 
 FIRST_RELEASE: Mapping[str, Any] = {"head": FirstHead, "state": FirstNamespace}
-"""For :func:`filegrid.head.opening.open_head`."""
+"""For :func:`filegrid.head.startup.open_head`."""

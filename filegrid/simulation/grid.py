@@ -26,8 +26,8 @@ from filegrid.config.settings import Grid as GridSettings
 from filegrid.config.settings import Node, Settings
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
-from filegrid.head.opening import open_head
 from filegrid.head.service import Head
+from filegrid.head.startup import open_head
 from filegrid.health.service import HealthNode, open_health_node
 from filegrid.model import Address, Chunk, Identity, Peer, Role
 from filegrid.monitoring.tracer import Tracer

@@ -13,7 +13,7 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import ChunkRef
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.process import SimulatedThreads
-from tests.head.lanes import runtime_of
+from tests.head.manual_threads import runtime_of
 
 
 class Head:

@@ -9,8 +9,8 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.deploy.surviving_state import history, survivors
+from filegrid.head.log.entry import Logged
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.logged import Logged
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import LATEST

@@ -20,10 +20,10 @@ from unittest.mock import patch
 
 from filegrid.chunk.store import Store
 from filegrid.errors import DiskFailed, NoSpace
-from filegrid.head.log.damage import look_for_damage
+from filegrid.head.log.corruption import look_for_damage
+from filegrid.head.log.entry import Logged
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.logged import Logged
-from filegrid.head.opening import open_state
+from filegrid.head.startup import open_state
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire import journal_pb2

@@ -17,8 +17,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError
-from filegrid.head import verbs
-from filegrid.head.servers import deposit
+from filegrid.head.api import files
+from filegrid.head.servers import internal_session
 from filegrid.head.state import sessions, view
 from filegrid.model import Chunk, Role
 from filegrid.protocol.wire import head_pb2
@@ -121,7 +121,7 @@ class GridCase(SynchronousTestCase):
 
     def shorten_sessions(self, seconds: int) -> None:
         """Those that begin from now on; until they end a grid has much to do."""
-        for module in (sessions, view, verbs, deposit):
+        for module in (sessions, view, files, internal_session):
             self.patch(module, "SESSION_LEASE_MS", 1000 * seconds)
 
     def run_(self, work: Coroutine[Deferred[Any], Any, T], seconds: float = 120.0) -> T:

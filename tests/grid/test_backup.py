@@ -11,7 +11,7 @@ from filegrid.client.admin import backup
 from filegrid.client.admin.backup import BackedUp
 from filegrid.client.servers.context import Context
 from filegrid.errors import NoSpace, NoSuchPath, NotPermitted, VersionConflict
-from filegrid.head.log import damage
+from filegrid.head.log import corruption
 from filegrid.head.recovery import backups
 from filegrid.head.recovery.backups import IDLE_SECONDS, MAX_LENT
 from filegrid.model import Role
@@ -114,7 +114,7 @@ class BackingUp(HeadsCase):
         """It is not made; the head that found the damage ends, and another one makes it."""
         self.put("/f", b"x")
         damaged = self.leader()
-        look, malformed = damage.look_for_damage, sqlite3.DatabaseError("row 1 is missing")
+        look, malformed = corruption.look_for_damage, sqlite3.DatabaseError("row 1 is missing")
 
         def look_for_damage(database: sqlite3.Connection) -> None:
             if damaged.node is not None:

@@ -8,8 +8,8 @@ from unittest.mock import Mock
 
 from filegrid.errors import NoSpace
 from filegrid.head import disk_space
-from filegrid.head.log import catching_up, headlog
-from filegrid.head.log.headlog import HeadLog
+from filegrid.head.log import head_log, state_transfer
+from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
 from filegrid.head.state import snapshot
@@ -66,7 +66,7 @@ class CatchingUp(CatchingUpCase):
 
     def test_while_much_is_written(self) -> None:
         """The log is kept from where the state ends that is on its way to it."""
-        self.patch(catching_up, "PIECE_BYTES", 60)
+        self.patch(state_transfer, "PIECE_BYTES", 60)
         name = self.fall_behind()
         self.grid.wait(self.grid.machine(name).start())
         self.grid.advance(0.5)
@@ -77,8 +77,8 @@ class CatchingUp(CatchingUpCase):
     def test_takes_long(self) -> None:
         """The more there is to take in, the longer the leader waits before it sends it again."""
         name = self.fall_behind()
-        self.patch(catching_up, "PIECE_SECONDS", 0.25)
-        self.patch(catching_up, "TAKEN_IN_BYTES_PER_SECOND", 1000)
+        self.patch(state_transfer, "PIECE_SECONDS", 0.25)
+        self.patch(state_transfer, "TAKEN_IN_BYTES_PER_SECOND", 1000)
         machine = self.grid.machine(name)
         self.grid.wait(machine.start())
         machine.work_seconds = 0.1  # a piece is one step, and putting all in place takes some
@@ -203,7 +203,7 @@ class WithContents(CatchingUpCase):
     def test_while_they_come(self) -> None:
         """Short files would soon fill the log that is kept for it: they go elsewhere meanwhile."""
         name = self.fall_behind()
-        self.patch(catching_up, "PIECE_BYTES", 200)
+        self.patch(state_transfer, "PIECE_BYTES", 200)
         for other in self.grid.heads:
             self.grid.network.weather(other.name, name).latency_seconds = 0.02
         self.grid.wait(self.grid.machine(name).start())
@@ -270,7 +270,7 @@ class WithContents(CatchingUpCase):
     def test_room_for_the_log(self) -> None:
         """They are not written there either where the log might find no room beside them; nor for a
         backup."""
-        self.patch(headlog, "ROOM_TIMES", disk_space.RESERVE_BYTES)
+        self.patch(head_log, "ROOM_TIMES", disk_space.RESERVE_BYTES)
         self.patch(Inline, "write", Mock(side_effect=AssertionError))
         logs, came_at = self.fill_disks()
         self.assertEqual([log.failure for log in logs], [None] * 3)

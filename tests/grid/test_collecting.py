@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.chunk.service import ChunkServer
-from filegrid.head.healing import collector
+from filegrid.head.healing import garbage_collector
 from filegrid.head.recovery.salvage import Salvage
 from filegrid.head.service import Head
 from filegrid.model import Role
@@ -15,7 +15,7 @@ class Collecting(GridCase):
 
     def test_dead_server(self) -> None:
         """What a dead server may still hold keeps nothing else from being removed."""
-        self.patch(collector, "CHUNKS_PER_TURN", 2)
+        self.patch(garbage_collector, "CHUNKS_PER_TURN", 2)
         self.put("/f", content(8 * CHUNK))
         self.grid.chunk_servers[0].kill()
         self.grid.advance(60)
@@ -29,7 +29,7 @@ class Collecting(GridCase):
 
     def test_behind_a_long_upload(self) -> None:
         """Many chunks that have to stay are looked at a few at a time, and hide no others."""
-        self.patch(collector, "CHUNKS_PER_TURN", 3)
+        self.patch(garbage_collector, "CHUNKS_PER_TURN", 3)
         long = self.run_(self.client.open_write("/long"))
         self.run_(long.write(content(20 * CHUNK)))
         self.grid.advance(6)
@@ -45,7 +45,7 @@ class Collecting(GridCase):
 
     def test_many_given_up(self) -> None:
         """More given up at once than anybody can explain is kept until a person lets it go."""
-        self.patch(collector, "MAX_UNEXPLAINED", 1)
+        self.patch(garbage_collector, "MAX_UNEXPLAINED", 1)
         writer = self.run_(self.client.open_write("/given up"))
         self.run_(writer.write(content(5 * CHUNK)))
         self.run_(writer.abort())

@@ -12,7 +12,7 @@ from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition
 from filegrid.errors import Unavailable
-from filegrid.head.healing import collector
+from filegrid.head.healing import garbage_collector
 from filegrid.model import Chunk
 from filegrid.protocol.wire.head_pb2 import ServerStatus
 from filegrid.simulation.grid import Machine
@@ -102,7 +102,7 @@ class Several(DiskCase):
     def test_removed_meanwhile(self) -> None:
         """What was removed while a disk was away goes when it is back, however much it is: nobody
         is asked, as the log has not forgotten it."""
-        self.patch(collector, "MAX_UNEXPLAINED", 0)
+        self.patch(garbage_collector, "MAX_UNEXPLAINED", 0)
         self.assertGreater(self.chunks_on(self.victim, "/disk-2"), 0)
         self.unmount("/disk-2")
         self.grid.advance(4)

@@ -17,7 +17,7 @@ from filegrid.errors import (
     NotAFolder,
 )
 from filegrid.hashing import file_digest
-from filegrid.head.healing.wholes import Wholes
+from filegrid.head.healing.extent_merger import Wholes
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from tests.grid.case import CHUNK, GridCase, content
 

@@ -15,7 +15,7 @@ from filegrid.errors import (
     StaleEpoch,
     Unavailable,
 )
-from filegrid.head.healing.collector import Collector
+from filegrid.head.healing.garbage_collector import Collector
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire import chunk_pb2, head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal

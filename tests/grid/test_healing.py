@@ -11,7 +11,7 @@ from unittest import mock
 from filegrid.chunk import copying, pace
 from filegrid.config.settings import Repair
 from filegrid.errors import GridError, NotPermitted
-from filegrid.head.healing.planning import Copy
+from filegrid.head.healing.replication_plan import Copy
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.scans import Priority

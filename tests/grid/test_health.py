@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections import Counter
 
+from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.service import Head
-from filegrid.head.verdicts import HealthVerdicts
 from filegrid.health.service import HealthNode
 from filegrid.protocol.wire import health_pb2
 from filegrid.protocol.wire.health_pb2 import Event

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.head.servers.hearing import HOLD_SECONDS, MAX_HOLD_SECONDS
+from filegrid.head.servers.connectivity import HOLD_SECONDS, MAX_HOLD_SECONDS
 from filegrid.simulation.grid import Machine
 from tests.grid.heads import HeadsCase
 

@@ -22,7 +22,7 @@ from filegrid.errors import (
     Unavailable,
 )
 from filegrid.head import disk_space
-from filegrid.head.healing import settling
+from filegrid.head.inline import flusher
 from filegrid.head.servers import chunk_writer
 from filegrid.head.service import Head
 from filegrid.head.state.schema import Registers
@@ -198,13 +198,13 @@ class Settles(InlineCase):
     def test_idle(self) -> None:
         """An idle leader does not look for them all the time; what comes then settles, and what was
         there when all heads began anew."""
-        looks, look = list[float](), settling.Settling._look
+        looks, look = list[float](), flusher.Settling._look
 
-        def note(one: settling.Settling) -> None:
+        def note(one: flusher.Settling) -> None:
             looks.append(self.grid.clock.seconds())
             look(one)
 
-        self.patch(settling.Settling, "_look", note)
+        self.patch(flusher.Settling, "_look", note)
         self.grid.advance(60)
         self.assertLess(len(looks), 60)
         self.put("/a", b"first")
@@ -262,7 +262,7 @@ class Around(InlineCase):
 
     def test_full(self) -> None:
         """Heads that have enough to pass on take no more, and nobody waits for that."""
-        self.patch(settling, "MAX_BACKLOG_BYTES", 10)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         self.put("/b", b"123456")
         self.assertEqual((self.waiting(), self.held()), ((1, 6), 3))
@@ -270,14 +270,14 @@ class Around(InlineCase):
 
     def noted(self) -> list[int]:
         """The lengths of the contents that heads are sent from now on."""
-        asked, admit = list[int](), settling.Settling.admit
+        asked, admit = list[int](), flusher.Settling.admit
 
-        def note(one: settling.Settling, length: int) -> int:
+        def note(one: flusher.Settling, length: int) -> int:
             if length:
                 asked.append(length)
             return admit(one, length)
 
-        self.patch(settling.Settling, "admit", note)
+        self.patch(flusher.Settling, "admit", note)
         return asked
 
     def test_policy_known(self) -> None:
@@ -309,18 +309,18 @@ class Around(InlineCase):
     def test_enough(self) -> None:
         """They are not sent contents again and again that they have to refuse."""
         asked = self.noted()
-        self.patch(settling, "MAX_BACKLOG_BYTES", 0)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 0)
         for path in ("/a", "/b", "/c"):
             self.put(path, b"short")
         self.assertEqual(asked, [5])
-        self.patch(settling, "MAX_BACKLOG_BYTES", 10)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.grid.advance(1)
         self.put("/d", b"short")
         self.assertEqual(self.waiting(), (1, 5))
 
     def test_very_many(self) -> None:
         """Also the shortest ones take memory, and are not taken in without end."""
-        self.patch(settling, "MAX_BACKLOG", 2)
+        self.patch(flusher, "MAX_BACKLOG", 2)
         for path in ("/a", "/b", "/c"):
             self.put(path, b"1")
         self.assertEqual((self.waiting(), self.held()), ((2, 2), 3))
@@ -328,7 +328,7 @@ class Around(InlineCase):
     def test_copied(self) -> None:
         """Nor do copies pile up there: where there are enough, the next one waits until the file is
         on chunk servers, and shares its chunk."""
-        self.patch(settling, "MAX_BACKLOG_BYTES", 10)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         for number in range(5):
             self.run_(self.client.copy("/a", f"/{number}"))
@@ -386,7 +386,7 @@ class Around(InlineCase):
         opened, patience = self.run_(session.opened()), session.patience()
         once, publish = opened.once(), self.publication(opened, b"data")
         made = self.run_(session._ask(publish, values_pb2.Node, patience, once))
-        self.patch(settling, "MAX_BACKLOG_BYTES", 0)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 0)
         again = self.run_(session._ask(publish, values_pb2.Node, patience, once))
         self.assertEqual(again, made)
 
@@ -496,7 +496,7 @@ class Folders(InlineCase):
 
     def test_enough(self) -> None:
         """What the heads have no room for goes to chunk servers, and nothing is missing."""
-        self.patch(settling, "MAX_BACKLOG_BYTES", 200)
+        self.patch(flusher, "MAX_BACKLOG_BYTES", 200)
         self.upload()
         self.assertEqual(self.failed, [])
         self.assertGreater(self.waiting()[0], 0)

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from typing import TypeVar
 
 from filegrid.client.tools.fsck import Checker, Finding
-from filegrid.head import fitting
+from filegrid.head.api import frame_limit
 from filegrid.head.healing import forecast
 from filegrid.model import MAX_PATH_BYTES, Role
 from filegrid.net.tasks import gather
@@ -45,7 +45,7 @@ class Cut(GridCase):
 
     def test_all_there(self) -> None:
         """Nothing is left out, and nothing told twice."""
-        self.patch(fitting, "ANSWER_BYTES", 100)
+        self.patch(frame_limit, "ANSWER_BYTES", 100)
         self.patch(forecast, "PATH_BYTES_PER_ANSWER", 10)
         self.grid.advance(2)  # the heads agree on what they know
         operator = self.new_client("operator", role=Role.OPERATOR)

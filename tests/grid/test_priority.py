@@ -9,7 +9,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from filegrid.client.stat import Stat
 from filegrid.election.preference import CALM_SECONDS
 from filegrid.errors import Unavailable
-from filegrid.head.other_heads import HAND_OVER_SECONDS
+from filegrid.head.cluster.followers import HAND_OVER_SECONDS
 from filegrid.simulation.grid import Machine
 from tests.grid.heads import HeadsCase
 

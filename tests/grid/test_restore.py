@@ -18,7 +18,7 @@ from filegrid.errors import (
     WrongGrid,
 )
 from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
-from filegrid.head.state.rights import NOBODY
+from filegrid.head.state.grants import NOBODY
 from filegrid.head.state.schema import Registers
 from filegrid.model import Role
 from filegrid.net.pki.authority import Authority, identity_of

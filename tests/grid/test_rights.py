@@ -14,7 +14,7 @@ from filegrid.client.grid import GridClient
 from filegrid.client.tree import Report, upload_folder
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import ContentCollected, GridError, InvalidRequest, NotPermitted
-from filegrid.head import rights
+from filegrid.head.api import permissions
 from filegrid.head.service import Head
 from filegrid.model import CLIENTS, Role
 from filegrid.protocol.wire import head_pb2, values_pb2
@@ -193,7 +193,7 @@ class Guessing(RightsCase):
             "list_grants": [head_pb2.ListGrants(path=path) for path in paths],
             "list_shares": [ListShares()],
         }
-        seen = {name for name, rule in rights.RULES.items() if rule is rights.Rule.SEEN}
+        seen = {name for name, rule in permissions.RULES.items() if rule is permissions.Rule.SEEN}
         self.assertEqual(set(questions), seen, "ask what is new about somebody else's files")
         for name, asked in questions.items():
             for question in asked:
@@ -224,11 +224,11 @@ class Asking(RightsCase):
         assert isinstance(head, Head)
         people = CLIENTS - {Role.OPERATOR}
         asked = {name for name, one in head.methods.items() if one.roles & people}
-        self.assertEqual(asked, set(rights.RULES))
+        self.assertEqual(asked, set(permissions.RULES))
 
     def test_closed_without_a_rule(self) -> None:
         """Where that was forgotten, the request is for operators."""
-        self.patch(rights, "RULES", {})
+        self.patch(permissions, "RULES", {})
         self.denied(self.ann.stat("/home/ann"))
         self.run_(self.operator.stat("/home/ann"))
 

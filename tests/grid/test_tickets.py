@@ -15,7 +15,7 @@ from filegrid.client.rpc import session
 from filegrid.client.tools import fsck
 from filegrid.client.tools.fsck import inspect
 from filegrid.errors import ContentCollected, TicketRefused, Unavailable, UnsupportedVersion
-from filegrid.head import tickets
+from filegrid.head.api import tickets
 from filegrid.head.expiry import Expiry
 from filegrid.model import Address, Chunk, Identity, Role
 from filegrid.net.chunks.read import fetch_chunks

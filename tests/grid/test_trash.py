@@ -8,7 +8,7 @@ from filegrid.chunk.store import RESERVE_BYTES
 from filegrid.client.stat import Trashed
 from filegrid.errors import AlreadyExists, NoSpace, NoSuchPath, NotPermitted
 from filegrid.head import disk_space
-from filegrid.head.healing import collector
+from filegrid.head.healing import garbage_collector
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.servers.placement import SPARE_FRACTION
 from filegrid.model import Role
@@ -141,7 +141,7 @@ class Yielding(FilledCase):
 
     def test_many_on_their_way(self) -> None:
         """The first of very many tell how much room comes back, and nothing yields in vain."""
-        self.patch(collector, "COUNTED_CHUNKS", 2)
+        self.patch(garbage_collector, "COUNTED_CHUNKS", 2)
         for machine in self.grid.chunk_servers:
             self.fill(machine)
         self.grid.advance(4)

@@ -14,7 +14,7 @@ from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
 from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
 from filegrid.head.recovery.salvage import Salvage
-from filegrid.head.servers.deposit import Deposit
+from filegrid.head.servers.internal_session import Deposit
 from filegrid.model import Role
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.backup_pb2 import BackupHeader

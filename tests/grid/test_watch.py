@@ -5,8 +5,8 @@ from __future__ import annotations
 from filegrid.client.grid import GridClient
 from filegrid.client.watch import Change, Watch
 from filegrid.errors import HistoryGone, InvalidRequest
-from filegrid.head import watches
-from filegrid.head.state import history
+from filegrid.head.api import watches
+from filegrid.head.state import audit_log
 from filegrid.protocol.wire.history_pb2 import GetHistory, History
 from tests.grid.case import GridCase
 from tests.grid.heads import HeadsCase
@@ -123,8 +123,8 @@ class Watching(GridCase):
 
     def test_not_kept(self) -> None:
         """Where changes are kept no more, the error says from where to watch on."""
-        self.patch(history, "MAX_CHANGES", 10)
-        self.patch(history, "TRIMMED", 5)
+        self.patch(audit_log, "MAX_CHANGES", 10)
+        self.patch(audit_log, "TRIMMED", 5)
         first = self.watch("/")
         for number in range(20):
             self.run_(self.client.mkdir(f"/{number}"))

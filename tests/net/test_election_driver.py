@@ -34,7 +34,7 @@ from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.storage.ballot_file import BallotFile
-from tests.head.lanes import SteppedThreads, runtime_of
+from tests.head.manual_threads import SteppedThreads, runtime_of
 
 A, B, C = (Member(name, b"1") for name in ("head-1", "head-2", "head-3"))
 TIMING = Timing(lease_seconds=1.0)

@@ -37,35 +37,37 @@ from filegrid.election.quorum import Member, Membership
 from filegrid.election.table import DEFERRING
 from filegrid.errors import DiskFailed, OutdatedDisk
 from filegrid.hashing import BlockVerifier
-from filegrid.head import opening
-from filegrid.head.healing.collector import Collector
-from filegrid.head.healing.pruning import Pruning
-from filegrid.head.log import ledger, shipping, state_work
-from filegrid.head.log.headlog import HeadLog
-from filegrid.head.log.ledger import Ledger
+from filegrid.head import startup
+from filegrid.head.cluster.followers import OtherHeads
+from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.pruner import Pruning
+from filegrid.head.log import commit_pipeline as ledger
+from filegrid.head.log import replication as shipping
+from filegrid.head.log import state_executor
+from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.head_log import HeadLog
+from filegrid.head.log.replication import Shipping
 from filegrid.head.log.rollback import RollbackDetector
-from filegrid.head.log.shipping import Shipping
-from filegrid.head.log.state_work import StateWork
+from filegrid.head.log.state_executor import StateWork
 from filegrid.head.log.upgrade import Upgrade
-from filegrid.head.other_heads import OtherHeads
 from filegrid.head.recovery import survivor
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.hearing import Hearing
+from filegrid.head.servers.connectivity import Hearing
 from filegrid.head.servers.locations import Locations
+from filegrid.head.servers.rack_spread import Spread
 from filegrid.head.servers.roster import Roster
-from filegrid.head.servers.spread import Spread
 from filegrid.head.servers.suspicion import Suspicion
 from filegrid.head.service import Head
 from filegrid.head.state import attributes, files, snapshot
-from filegrid.head.state.demands import Demands
+from filegrid.head.state.authorized_view import Sight
 from filegrid.head.state.files import Files
+from filegrid.head.state.grants import Rights, is_open
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.nodes import Stored
 from filegrid.head.state.policies import Policies
-from filegrid.head.state.rights import Rights, is_open
+from filegrid.head.state.required_permissions import Demands
 from filegrid.head.state.sessions import Sessions
-from filegrid.head.state.sight import Sight
 from filegrid.head.state.trash import Trash
 from filegrid.head.state.tree import Tree
 from filegrid.model import ChunkId, Epoch, Identity, SessionId, unique_id
@@ -166,7 +168,7 @@ def _committed_by_one(patch: Patch) -> None:
 
 def _created_again(patch: Patch) -> None:
     """The first head makes a grid whenever its disk is empty."""
-    real = opening.open_head
+    real = startup.open_head
 
     def open_head(*parts: Any, create: bool, **others: Any) -> Head:
         identity = parts[2]
@@ -458,7 +460,7 @@ def _state_not_synced(patch: Patch) -> None:
 
 def _read_by_the_last_commit(patch: Patch) -> None:
     """Who asks a leader sees nothing of a change that is answered, and not committed by SQLite."""
-    patch(state_work, "HOLD_SECONDS", 0.1)  # or a read would seldom come in between
+    patch(state_executor, "HOLD_SECONDS", 0.1)  # or a read would seldom come in between
     patch(Namespace, "reads", property(lambda namespace: namespace._readers))
 
 
@@ -557,7 +559,7 @@ def _contents_not_copied(patch: Patch) -> None:
 
 def _contents_not_recalled(patch: Patch) -> None:
     """A head that starts again does not look for contents that only its log has."""
-    patch(opening, "recall", lambda log, state: 0)
+    patch(startup, "recall", lambda log, state: 0)
 
 
 def _full_disks_end_heads(patch: Patch) -> None:

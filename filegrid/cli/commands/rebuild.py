@@ -20,7 +20,7 @@ from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 
 if TYPE_CHECKING:
     from filegrid.deploy.previous_home import PreviousHome
-    from filegrid.head.recovery.rebuilding import Rebuilt
+    from filegrid.head.recovery.rebuild import Rebuilt
 
 MAX_SHOWN = 20
 """Lines about /lost+found; `--json` has all."""
@@ -111,7 +111,7 @@ def _rebuild(
 ) -> _Made:
     """Scan what the new home has inherited, and make its first head's data of it."""
     from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
-    from filegrid.head.recovery.rebuilding import begin_anew, rebuild
+    from filegrid.head.recovery.rebuild import begin_anew, rebuild
     from filegrid.head.recovery.salvage import Salvage
     from filegrid.head.state.schema import open_schema
     from filegrid.storage.disk import RealDisk

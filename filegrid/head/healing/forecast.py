@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from filegrid.config.settings import Settings
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.restraint import is_mass
+from filegrid.head.servers.repair_delay import is_mass
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import View
 from filegrid.model import ContentId

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from filegrid.config.settings import Settings
-from filegrid.head.healing.balance import Balance
-from filegrid.head.healing.collector import Collector
 from filegrid.head.healing.drain import Drain
 from filegrid.head.healing.forecast import Forecasts
-from filegrid.head.healing.pruning import Pruning
-from filegrid.head.healing.repair import Repair
+from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.pruner import Pruning
+from filegrid.head.healing.re_replication import Repair
+from filegrid.head.healing.rebalancer import Balance
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.reach import Reach
+from filegrid.head.servers.reachability import Reach
 from filegrid.head.servers.roster import Tell
 from filegrid.head.state.view import View
 from filegrid.model import ChunkId

@@ -13,7 +13,7 @@ from functools import partial
 from itertools import islice
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
-from filegrid.head.log.logged import Logged
+from filegrid.head.log.entry import Logged
 from filegrid.head.log.segment import (
     DamagedLog,
     Segment,
@@ -194,7 +194,7 @@ class Journal:
                 segment.add(written(group, segment.end))
 
     def write_ahead(self) -> bool:
-        """Write some zeros where the next groups will go (:mod:`filegrid.head.log.ahead`).
+        """Write some zeros where the next groups will go (:mod:`filegrid.head.log.preallocation`).
 
         :returns: whether it did: not where there are enough, or the disk has no room for them; nor
             in a segment to which nothing was appended since it was opened or cut.

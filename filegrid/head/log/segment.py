@@ -34,7 +34,7 @@ from blake3 import blake3
 
 from filegrid.errors import GridError, IntegrityError, UnsupportedVersion
 from filegrid.formats import LOG
-from filegrid.head.log.logged import Logged
+from filegrid.head.log.entry import Logged
 from filegrid.model import hash_into
 from filegrid.runtime import File
 from filegrid.storage.data_folder import BEGIN_ANEW

@@ -14,7 +14,7 @@ from twisted.logger import Logger
 
 from filegrid.election.quorum import Member
 from filegrid.errors import Busy, GridError, UnsupportedVersion
-from filegrid.head.log.headlog import HeadLog
+from filegrid.head.log.head_log import HeadLog
 from filegrid.head.state.view import View
 from filegrid.levels import LATEST, RELEASES, Level, known_by, needed, release_of
 from filegrid.net.election_driver import Council

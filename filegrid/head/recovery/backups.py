@@ -16,7 +16,7 @@ from blake3 import blake3
 from twisted.logger import Logger
 
 from filegrid.errors import Busy, GridError, NoSpace, VersionConflict
-from filegrid.head.log.damage import Guard, look_for_damage
+from filegrid.head.log.corruption import Guard, look_for_damage
 from filegrid.head.state import snapshot
 from filegrid.head.state.nodes import totals
 from filegrid.head.state.schema import ROOT, SECRET, read_registers

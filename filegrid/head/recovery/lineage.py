@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from filegrid.errors import AlreadyExists, InvalidRequest, WrongGrid
 from filegrid.head.log.journal import Journal
 from filegrid.head.state.contents import Contents
-from filegrid.head.state.revoking import remember
-from filegrid.head.state.rights import keep_closed
+from filegrid.head.state.grants import keep_closed
+from filegrid.head.state.revocations import remember
 from filegrid.head.state.schema import RegisterFile, Registers, open_schema, set_level
 from filegrid.head.state.sessions import MAX_LINEAGE, Sessions, all_sessions
 from filegrid.levels import Level

@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from filegrid.errors import Cancelled, GridError
 from filegrid.head.recovery.backups import Backup, Backups
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.deposit import Deposit
+from filegrid.head.servers.internal_session import Deposit
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker

@@ -5,11 +5,11 @@ from __future__ import annotations
 from contextlib import closing
 
 from filegrid.formats import LOG as LOG_FORMAT
-from filegrid.head.log.damage import look_for_damage
+from filegrid.head.inline.replay import recall
+from filegrid.head.log.corruption import look_for_damage
 from filegrid.head.log.journal import Journal, path_of
-from filegrid.head.log.recalling import recall
 from filegrid.head.log.segment import DamagedLog, encode_header, group_behind, whole_groups
-from filegrid.head.log.state_work import MAX_APPLIED
+from filegrid.head.log.state_executor import MAX_APPLIED
 from filegrid.head.recovery.backups import describe
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.state.namespace import Namespace

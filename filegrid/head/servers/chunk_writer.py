@@ -10,8 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeAlias
 
 from filegrid.errors import Cancelled, GridError, IntegrityError, NoSpace, Unavailable
-from filegrid.head.servers.deposit import Deposit
 from filegrid.head.servers.fleet import Fleet
+from filegrid.head.servers.internal_session import Deposit
 from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.levels import Level, known_by

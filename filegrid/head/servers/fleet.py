@@ -11,7 +11,7 @@ from filegrid.head.servers.liveness import Liveness
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
-from filegrid.head.servers.restraint import Restraint
+from filegrid.head.servers.repair_delay import Restraint
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import View

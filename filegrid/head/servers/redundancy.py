@@ -19,9 +19,9 @@ from filegrid.errors import ContentCollected, GridError
 from filegrid.head.servers.deficits import SETTLE_SECONDS, SPREAD_SECONDS, Deficit, Deficits
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
+from filegrid.head.servers.rack_spread import Spread
 from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE, Pager, Priority, Scans
-from filegrid.head.servers.spread import Spread
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.redundancy_scheme import UNREFERENCED, RedundancyScheme
 from filegrid.head.state.view import View

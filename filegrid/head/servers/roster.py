@@ -19,7 +19,7 @@ from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.redundancy import Redundancy
 from filegrid.head.servers.registry import Registry
-from filegrid.head.servers.restraint import Restraint
+from filegrid.head.servers.repair_delay import Restraint
 from filegrid.head.servers.server import Server
 from filegrid.head.servers.suspicion import Suspicion
 from filegrid.head.state.view import RegisteredServer, Standing

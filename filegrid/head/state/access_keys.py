@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from filegrid.errors import AlreadyExists, InvalidRequest, NoSuchPath
 from filegrid.head.state import shares, tickets
-from filegrid.head.state.revoking import NAME
+from filegrid.head.state.revocations import NAME
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 
@@ -62,7 +62,7 @@ def listing(database: sqlite3.Connection) -> list[wire.AccessKey]:
 
 
 class AccessKeys:
-    """The commands; :mod:`filegrid.head.state.changes` says what holds for them all."""
+    """The commands; :mod:`filegrid.head.state.commands` says what holds for them all."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database

@@ -8,10 +8,11 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
 from filegrid.errors import ContentCollected
-from filegrid.head.state import policies, snapshot, stored_backups, waiting
+from filegrid.head.state import inline_view as waiting
+from filegrid.head.state import policies, snapshot, stored_backups
+from filegrid.head.state.extents import first_part, place_of
 from filegrid.head.state.inline import Fresh, Place
 from filegrid.head.state.nodes import names_to, told_path
-from filegrid.head.state.parts import first_part, place_of
 from filegrid.head.state.redundancy_scheme import (
     UNREFERENCED,
     RedundancyScheme,

@@ -6,15 +6,15 @@ import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.inline import Fresh, Inline, check_short
-from filegrid.head.state.nodes import Stored
-from filegrid.head.state.parts import (
+from filegrid.head.state.extents import (
     MAX_PARTS,
     MAX_WITH_PARTS,
     first_new,
     first_part,
     part_position,
 )
+from filegrid.head.state.inline import Fresh, Inline, check_short
+from filegrid.head.state.nodes import Stored
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import MAX_INTEGER, RegisterFile
 from filegrid.model import (

@@ -12,13 +12,13 @@ import sqlite3
 from collections.abc import Sequence
 
 from filegrid.errors import InvalidRequest, IsAFolder
-from filegrid.head.state import links
+from filegrid.head.state import symlinks
 from filegrid.head.state.attributes import checked
+from filegrid.head.state.audit_log import MADE, REPLACED, History
 from filegrid.head.state.contents import Contents
+from filegrid.head.state.extents import MOVED
 from filegrid.head.state.files import Files
-from filegrid.head.state.history import MADE, REPLACED, History
 from filegrid.head.state.nodes import Stored, check_free, check_version
-from filegrid.head.state.parts import MOVED
 from filegrid.head.state.policies import Gain, Policies
 from filegrid.head.state.rows import Row, write_rows
 from filegrid.head.state.tree import Tree
@@ -46,7 +46,7 @@ _DIGESTS = "SELECT digest FROM chunks WHERE content_id = ? AND position < ? ORDE
 
 
 class Copies:
-    """The method is a command; :mod:`filegrid.head.state.changes` says what holds for them all."""
+    """The method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
 
     def __init__(
         self,
@@ -124,7 +124,7 @@ class Copies:
             raise InvalidRequest(f"a file is made of 1 to {MAX_SOURCES} others", change.target)
         found = []
         for source in change.sources:
-            names, node = links.follow(self._tree.need, split_path(source.path))
+            names, node = symlinks.follow(self._tree.need, split_path(source.path))
             if node.is_folder:
                 raise IsAFolder("this is a folder", join_path(names))
             check_version(node, source.if_version, join_path(names))

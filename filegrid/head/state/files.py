@@ -15,8 +15,7 @@ from filegrid.errors import (
 )
 from filegrid.head.state import events, multipart
 from filegrid.head.state.attributes import changed, checked, of_version
-from filegrid.head.state.contents import Contents
-from filegrid.head.state.history import (
+from filegrid.head.state.audit_log import (
     APPENDED,
     ATTRIBUTES,
     MADE,
@@ -26,10 +25,11 @@ from filegrid.head.state.history import (
     RESTORED,
     History,
 )
+from filegrid.head.state.contents import Contents
+from filegrid.head.state.extents import first_new
+from filegrid.head.state.grants import Rights
 from filegrid.head.state.nodes import Stored, check_free, check_version
-from filegrid.head.state.parts import first_new
 from filegrid.head.state.policies import POLICY_NAMES, Gain, Policies
-from filegrid.head.state.rights import Rights
 from filegrid.head.state.schema import MAX_INTEGER, ROOT, RegisterFile
 from filegrid.head.state.shares import Shares
 from filegrid.head.state.trash import Trash
@@ -49,7 +49,7 @@ YIELDED_TOLD_MS = 3_600_000
 
 
 class Files:
-    """Each method is a command; :mod:`filegrid.head.state.changes` says what holds for them all."""
+    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
 
     def __init__(
         self,

@@ -7,7 +7,7 @@ gets the id of the stored chunk.
 
 That takes seconds, and the log has the bytes as long. So they are kept in memory, and get into the
 database only where the log is about to be cut, or somebody copies the database. Whoever opens a
-database that lacks some finds them in the log (:mod:`filegrid.head.log.recalling`).
+database that lacks some finds them in the log (:mod:`filegrid.head.inline.replay`).
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from filegrid.errors import InvalidRequest, NotInline
-from filegrid.head.state.parts import first_part
+from filegrid.head.state.extents import first_part
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import RegisterFile
 from filegrid.model import MAX_INLINE_BYTES, Chunk

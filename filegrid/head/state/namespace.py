@@ -9,10 +9,10 @@ from typing import TypeVar
 
 from filegrid.errors import Unavailable
 from filegrid.head.state import shares, snapshot
-from filegrid.head.state.changes import Changes
+from filegrid.head.state.authorized_view import Sight
+from filegrid.head.state.commands import Changes
 from filegrid.head.state.schema import RegisterFile, open_schema
-from filegrid.head.state.shared import SharedSight
-from filegrid.head.state.sight import Sight
+from filegrid.head.state.share_view import SharedSight
 from filegrid.head.state.view import View
 from filegrid.model import Right
 from filegrid.protocol.wire import journal_pb2 as journal

@@ -15,7 +15,7 @@ from hashlib import sha256
 from typing import NamedTuple
 
 from filegrid.errors import AlreadyExists, InvalidRequest, NoSuchPath, NotAFolder, NotPermitted
-from filegrid.head.state import links, rights, tickets
+from filegrid.head.state import grants, symlinks, tickets
 from filegrid.head.state.nodes import Stored, names_to
 from filegrid.head.state.schema import FOLDER, RegisterFile
 from filegrid.head.state.tree import Tree
@@ -46,7 +46,7 @@ _FORGET = "DELETE FROM shares WHERE ends_ms <= ?"
 _REVOKE = "DELETE FROM shares WHERE made_by = ?"
 _MOVE = "UPDATE shares SET folder = ?, name = ? WHERE folder = ? AND name = ?"
 
-_IS_BELOW = f"{rights.UPWARDS} SELECT 1 FROM way WHERE at = ?"
+_IS_BELOW = f"{grants.UPWARDS} SELECT 1 FROM way WHERE at = ?"
 _IS_CALLED = f"SELECT 1 FROM nodes WHERE id = ? AND parent = ? AND name = ? AND kind <> {FOLDER}"
 _WAS_CALLED = "SELECT 1 FROM trash WHERE node = ? AND path = ?"
 
@@ -114,10 +114,10 @@ def held_by(database: sqlite3.Connection, asker: journal.Asker) -> Share | None:
 
 def right_at(database: sqlite3.Connection, share: Share, node: int) -> Right:
     """What a link lets its holders do with a node: all that it is for, or nothing, where its maker
-    may do less. As :func:`filegrid.head.state.rights.right_at`, for those who only read."""
+    may do less. As :func:`filegrid.head.state.grants.right_at`, for those who only read."""
     if not _is_for(database, share, node):
         return Right.NONE
-    may = rights.right_at(database, share.maker, node) >= share.right
+    may = grants.right_at(database, share.maker, node) >= share.right
     return share.right if may else Right.NONE
 
 
@@ -147,7 +147,7 @@ def listing(database: sqlite3.Connection, after: str, limit: int, log_time_ms: i
 def is_seen_by(database: sqlite3.Connection, share: Share, asker: journal.Asker) -> bool:
     """Whether somebody may know of a link, and end it: he made it, or may make such ones."""
     return share.made_by == asker.name or (
-        rights.right_at(database, asker, share.folder) is Right.MANAGE
+        grants.right_at(database, asker, share.folder) is Right.MANAGE
     )
 
 
@@ -169,7 +169,7 @@ def _id_of(token_hash: bytes) -> str:
 
 
 class Shares:
-    """The commands; :mod:`filegrid.head.state.changes` says what holds for them all."""
+    """The commands; :mod:`filegrid.head.state.commands` says what holds for them all."""
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile, tree: Tree) -> None:
         self._database = database
@@ -183,7 +183,7 @@ class Shares:
             raise InvalidRequest("a link of a kind that this release does not know", path)
         if change.right == values.RIGHT_ADD and not node.is_folder:
             raise NotAFolder("files are added to a folder, and this is a file", path)
-        if target := links.target(node):
+        if target := symlinks.target(node):
             raise InvalidRequest("this is a symbolic link", path, advice=f"share {target} itself")
         if not 0 < change.lasts_ms <= MAX_DAYS * 24 * 3600 * 1000:
             raise InvalidRequest(f"a link lasts up to {MAX_DAYS} days", path)

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 
 from filegrid.errors import NoSuchPath
 from filegrid.head.state.contents import Contents
+from filegrid.head.state.grants import Rights
 from filegrid.head.state.nodes import Stored, child, children, totals
-from filegrid.head.state.rights import Rights
 from filegrid.head.state.rows import Row, write_rows
 from filegrid.head.state.schema import MAX_INTEGER, TRASH, RegisterFile
 from filegrid.head.state.tree import Tree

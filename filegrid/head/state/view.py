@@ -17,18 +17,18 @@ from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidPath, NoSuchPath, NotAFolder
 from filegrid.head.state import (
     access_keys,
+    audit_log,
     events,
-    history,
-    joining,
-    links,
+    invitations,
     policies,
-    revoking,
-    rights,
     shares,
     stored_backups,
+    symlinks,
     tickets,
     trash,
 )
+from filegrid.head.state import grants as rights
+from filegrid.head.state import revocations as revoking
 from filegrid.head.state.chunks import ChunkView
 from filegrid.head.state.membership import RegisteredHead
 from filegrid.head.state.nodes import (
@@ -137,9 +137,9 @@ class View(ChunkView):
         """
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         found = find_at_once(self.reads, names)
-        if found is None or links.target(found):
+        if found is None or symlinks.target(found):
             with self.moment():
-                names, found = links.follow(partial(need, self.reads), names)
+                names, found = symlinks.follow(partial(need, self.reads), names)
         return found.to_wire(join_path(names))
 
     def stat_many(self, paths: Sequence[str]) -> list[wire.Node | GridError]:
@@ -298,11 +298,11 @@ class View(ChunkView):
 
     def delegate(self) -> Delegate | None:
         """What heads sign certificates with; None where no operator has delegated that."""
-        return joining.delegate(self.reads)
+        return invitations.delegate(self.reads)
 
-    def expected(self, invitation: bytes) -> joining.Expected | None:
+    def expected(self, invitation: bytes) -> invitations.Expected | None:
         """For whom this invitation is."""
-        return joining.find(self.reads, invitation)
+        return invitations.find(self.reads, invitation)
 
     def revocations(self) -> list[Revocation]:
         """Whose certificates open nothing any more, in the order of the names."""
@@ -329,7 +329,7 @@ class View(ChunkView):
         return shares.path_of(self.reads, share)
 
     def is_known(self, name: str) -> bool:
-        """As :func:`filegrid.head.state.revoking.is_known`."""
+        """As :func:`filegrid.head.state.revocations.is_known`."""
         return revoking.is_known(self.reads, name)
 
     def ticket_keys(self) -> tuple[wire.TicketKeys, int]:
@@ -368,7 +368,7 @@ class View(ChunkView):
 
     def last_change(self) -> int:
         """The number of the last one that the history has."""
-        return history.ends(self.reads)[1]
+        return audit_log.ends(self.reads)[1]
 
     def changes_after(self, number: int, limit: int, *, as_kept: bool = False) -> list[Change]:
         """The next changes, in order.
@@ -378,8 +378,8 @@ class View(ChunkView):
         """
         with self.moment():
             if not as_kept:
-                history.need_all_after(self.reads, number)
-            return history.changes_after(self.reads, number, limit)
+                audit_log.need_all_after(self.reads, number)
+            return audit_log.changes_after(self.reads, number, limit)
 
     def registers(self) -> Registers:
         """Grid id, lineage, the applied (epoch, index), log time."""

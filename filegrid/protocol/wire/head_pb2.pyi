@@ -206,7 +206,7 @@ Global___Stats: _TypeAlias = Stats  # noqa: Y015
 @_typing.final
 class ListKeys(_message.Message):
     """The keys that begin with a prefix, in the byte order of whole keys. Each file is one, and each folder
-    that says so, which ends with a slash. See filegrid/head/state/keys.py.
+    that says so, which ends with a slash. See filegrid/head/state/key_listing.py.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

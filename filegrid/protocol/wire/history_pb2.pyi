@@ -20,7 +20,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Change(_message.Message):
-    """What was done to files, folders and the grid, by whom; filegrid/head/state/history.py keeps it."""
+    """What was done to files, folders and the grid, by whom; filegrid/head/state/audit_log.py keeps it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.head.servers.hearing import MAX_HOLD_SECONDS
+from filegrid.head.servers.connectivity import MAX_HOLD_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 10.0

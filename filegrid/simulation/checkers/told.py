@@ -10,7 +10,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from filegrid.client.grid import GridClient
 from filegrid.client.watch import Change
 from filegrid.errors import Unavailable, UnsupportedVersion
-from filegrid.head.state.history import FILE_KINDS
+from filegrid.head.state.audit_log import FILE_KINDS
 from filegrid.model import Role
 from filegrid.simulation.checkers.checker import Checker
 

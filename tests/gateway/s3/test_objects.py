@@ -12,7 +12,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import NoSuchPath
-from filegrid.head.state import keys as keys_of_heads
+from filegrid.head.state import key_listing as keys_of_heads
 from filegrid.http.messages import BytesBody, Request
 from filegrid.protocol.wire.values_pb2 import Attributes
 from filegrid.runtime import Bytes

@@ -16,8 +16,8 @@ from twisted.trial import unittest
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace, UnsupportedVersion
 from filegrid.formats import LOG
+from filegrid.head.log.entry import Logged
 from filegrid.head.log.journal import Journal, LogSizes
-from filegrid.head.log.logged import Logged
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.simulation.disk import SimulatedDisk
 from filegrid.storage.disk import read_file

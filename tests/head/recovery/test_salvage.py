@@ -6,7 +6,7 @@ import sqlite3
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.recovery.rebuilding import Rebuilt, begin_anew, rebuild
+from filegrid.head.recovery.rebuild import Rebuilt, begin_anew, rebuild
 from filegrid.head.recovery.salvage import Salvage, Version
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import Level

@@ -8,8 +8,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.head.log.entry import Logged
 from filegrid.head.log.journal import Journal, LogSizes
-from filegrid.head.log.logged import Logged
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.recovery.survivor import catch_up
 from filegrid.head.state.namespace import Namespace

@@ -11,8 +11,8 @@ from unittest import mock
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
-from filegrid.head.log.catching_up import finish
-from filegrid.head.log.damage import damage_of, explained, reason_of
+from filegrid.head.log.corruption import damage_of, explained, reason_of
+from filegrid.head.log.state_transfer import finish
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
 from filegrid.simulation.disk import SimulatedDisk

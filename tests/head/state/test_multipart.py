@@ -7,12 +7,12 @@ from filegrid.levels import Level
 from filegrid.model import INITIATOR, UPLOADS, Right
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from tests.head.state import test_rights
+from tests.head.state import test_grants
 
 UPLOAD = f"/a/{UPLOADS}/1"
 
 
-class Multipart(test_rights.RightsCase):
+class Multipart(test_grants.RightsCase):
     def setUp(self):
         super().setUp()
         self.grant("*", Right.ADD, "/a")

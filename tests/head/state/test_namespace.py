@@ -22,7 +22,7 @@ from filegrid.errors import (
 )
 from filegrid.formats import STATE
 from filegrid.head.state import snapshot
-from filegrid.head.state.changes import touches_few
+from filegrid.head.state.commands import touches_few
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.view import Counts, RegisteredServer
 from filegrid.levels import LATEST

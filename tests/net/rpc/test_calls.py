@@ -7,13 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.transfers import Transfers
+from filegrid.head.api.routing import ANSWERED_BY_LEADERS
+from filegrid.head.cluster.standby import Standby
+from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.recovery.backups import Backups
-from filegrid.head.revoked import Revoked
-from filegrid.head.routing import ANSWERED_BY_LEADERS
+from filegrid.head.revocations import Revoked
 from filegrid.head.servers.roster import Roster
 from filegrid.head.service import Head
-from filegrid.head.standby import Standby
-from filegrid.head.verdicts import HealthVerdicts
 from filegrid.health.service import HealthNode
 from filegrid.model import CLIENTS
 from filegrid.net.rpc.calls import Caller, answered_by, answers, methods_of

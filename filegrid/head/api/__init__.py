@@ -1,0 +1,1 @@
+"""The requests that heads answer, and the permissions that each requires."""

@@ -1,0 +1,74 @@
+"""What clients say of chunk servers that did not serve them."""
+
+from __future__ import annotations
+
+from twisted.logger import Logger
+
+from filegrid.errors import Busy
+from filegrid.head.api.caller import whereabouts
+from filegrid.head.servers.fleet import Fleet
+from filegrid.head.servers.reachability import Reach
+from filegrid.model import CLIENTS, ChunkId
+from filegrid.net.rpc.calls import Caller, answers
+from filegrid.protocol.wire import chunk_pb2, frame_pb2, head_pb2
+
+MAX_COMPLAINTS = 64
+"""Being looked into at once; clients repeat those that are turned away."""
+
+MAX_REASON = 200
+"""Characters of a complaint that are told on: the rest is in the client's own log."""
+
+VERIFY_SECONDS = 60.0
+
+_log = Logger()
+
+
+class Complaints:
+    """Looks into them, for a leader."""
+
+    def __init__(self, fleet: Fleet, reach: Reach) -> None:
+        self._roster = fleet.roster
+        self._locations = fleet.locations
+        self._redundancy = fleet.redundancy
+        self._reach = reach
+        self._running: set[tuple[bytes, str]] = set()
+
+    @answers(CLIENTS, head_pb2.Complain)
+    async def _complain(self, caller: Caller, request: head_pb2.Complain) -> frame_pb2.Done:
+        """A reader got wrong bytes, or none: have the server look at its replica itself.
+
+        Whatever the complaint, it is looked into (see reach.py).
+        """
+        reason = request.reason[:MAX_REASON]
+        self._reach.heard(request.server, whereabouts(caller), reason, via=request.via)
+        if request.kind != head_pb2.Complain.KIND_DAMAGED:
+            return frame_pb2.Done()
+        chunk_id, name = ChunkId(request.chunk_id), request.server
+        is_known = name in self._locations.reporters(chunk_id)
+        if not is_known or (chunk_id, name) in self._running:
+            return frame_pb2.Done()
+        if len(self._running) >= MAX_COMPLAINTS:
+            raise Busy(f"{MAX_COMPLAINTS} complaints are being looked into", retry_after_seconds=1)
+        server = self._roster[name]
+        if server.link is None:
+            return frame_pb2.Done()
+        _log.warn(
+            "{client} complains of {chunk} on {server}: {reason}",
+            client=caller.peer,
+            chunk=chunk_id.hex(),
+            server=name,
+            reason=reason,
+        )
+        self._running.add((chunk_id, name))
+        try:
+            inspection = await server.link.call(
+                chunk_pb2.InspectChunks(chunk_ids=[chunk_id], verify=True),
+                chunk_pb2.Inspection,
+                timeout_seconds=VERIFY_SECONDS,
+            )
+        finally:
+            self._running.discard((chunk_id, name))
+        if inspection.replicas[0].state == head_pb2.REPLICA_STATE_MISSING:
+            self._locations.remove(name, [chunk_id])
+            self._redundancy.touch([chunk_id])
+        return frame_pb2.Done()

@@ -1,0 +1,23 @@
+"""Listings of many folders at once."""
+
+from __future__ import annotations
+
+from filegrid.head.api.caller import asker_of
+from filegrid.head.state.namespace import Namespace
+from filegrid.model import CLIENTS
+from filegrid.net.rpc.calls import Caller, answers
+from filegrid.protocol.wire.head_pb2 import Keys, ListKeys
+
+MAX_LISTED = 1000
+"""Keys and groups in one page: some tens of milliseconds of this head's time."""
+
+
+class Listings:
+    """The requests."""
+
+    def __init__(self, view: Namespace) -> None:
+        self._view = view
+
+    @answers(CLIENTS, ListKeys)
+    async def _list_keys(self, caller: Caller, request: ListKeys) -> Keys:
+        return self._view.seen_by(asker_of(caller)).list_keys(request, MAX_LISTED)

@@ -1,0 +1,222 @@
+"""Where the bytes of files are, for clients that read them; those of short ones, too."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TypeAlias
+
+from filegrid.errors import Busy, GridError, InvalidRequest, to_fault
+from filegrid.head.api.caller import asker_of
+from filegrid.head.api.frame_limit import ANSWER_BYTES
+from filegrid.head.api.tickets import Tickets
+from filegrid.head.healing.extent_merger import Wholes
+from filegrid.head.inline.cache import Hot
+from filegrid.head.inline.flusher import Settling
+from filegrid.head.servers.fleet import Fleet
+from filegrid.head.servers.liveness import State
+from filegrid.head.state.authorized_view import Sight
+from filegrid.head.state.namespace import Namespace
+from filegrid.levels import Level
+from filegrid.model import CLIENTS, Chunk
+from filegrid.net.rpc.calls import Caller, answers
+from filegrid.protocol.wire import head_pb2 as wire
+from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
+
+MAX_PLACED = 1024
+"""Chunks in one page of a manifest."""
+
+MAX_OPENED = 64
+"""Files in one call, a few milliseconds of this head's time."""
+
+MAX_DATA_BYTES = 1024 * 1024
+"""Of contents in one answer; what comes above that is asked for by itself."""
+
+JOINED_SECONDS = 1.0
+"""After so long it is worth asking again whether a chunk has been made whole."""
+
+SETTLED_SECONDS = 0.1
+"""Likewise, whether a short one is on chunk servers."""
+
+_Asked: TypeAlias = wire.Manifest | wire.OpenFile | wire.List
+
+
+class Manifests:
+    """The requests."""
+
+    def __init__(
+        self,
+        namespace: Namespace,
+        fleet: Fleet,
+        *,
+        wholes: Wholes,
+        settling: Settling,
+        hot: Hot,
+        tickets: Tickets,
+        level: Callable[[], int],
+    ) -> None:
+        self._view = namespace
+        self._roster = fleet.roster
+        self._locations = fleet.locations
+        self._redundancy = fleet.redundancy
+        self._wholes = wholes
+        self._settling = settling
+        self._hot = hot
+        self._tickets = tickets
+        self._level = level
+
+    @answers(CLIENTS, wire.Manifest)
+    async def _manifest(self, caller: Caller, request: wire.Manifest) -> wire.ManifestPage:
+        seen, page = self._view.seen_by(asker_of(caller)), wire.ManifestPage()
+        self._show(seen, caller, page, request, request.content_id, request.first_index)
+        return page
+
+    @answers(CLIENTS, wire.OpenFile)
+    async def _open_file(self, caller: Caller, request: wire.OpenFile) -> wire.OpenedFile:
+        opened = wire.OpenedFile()
+        self._open(self._view.seen_by(asker_of(caller)), caller, request, opened)
+        return opened
+
+    @answers(CLIENTS, wire.OpenMany)
+    async def _open_many(self, caller: Caller, request: wire.OpenMany) -> wire.OpenedFiles:
+        if len(request.files) > MAX_OPENED:
+            raise InvalidRequest(f"at most {MAX_OPENED} files can be opened together")
+        seen, answer, size = self._view.seen_by(asker_of(caller)), wire.OpenedFiles(), 0
+        nodes = seen.stat_many([one.path for one in request.files])
+        for one, node in zip(request.files, nodes, strict=True):
+            found = answer.found.add()
+            if size > MAX_DATA_BYTES:
+                continue
+            known = node if one.takes_data and isinstance(node, Node) else None
+            try:
+                self._open(seen, caller, one, found.file, known)
+                size += found.file.page.ByteSize()
+            except GridError as error:
+                found.fault.CopyFrom(to_fault(error))
+        return answer
+
+    def _open(
+        self,
+        seen: Sight,
+        caller: Caller,
+        request: wire.OpenFile,
+        opened: wire.OpenedFile,
+        node: Node | None = None,
+    ) -> None:
+        """:param opened: to be filled in: another message would cost a copy.
+        :param node: what has the path, where that is known and its contents may come along; it
+            may be a link.
+        """
+        if node is None and request.takes_data:
+            node = seen.opened(request.path)
+        if node is None or not self._hot.fill(opened.page, node.content_id):
+            with self._view.moment():  # or its chunks might be gone before they are looked up
+                node = seen.opened(request.path)
+                if node.kind != NODE_KIND_FOLDER:
+                    self._show(seen, caller, opened.page, request, node.content_id, 0)
+        opened.node.CopyFrom(node)
+        opened.takes_parts = self._level() >= Level.PARTS and self._wholes.takes_parts(node.path)
+
+    def _show(
+        self,
+        seen: Sight,
+        caller: Caller,
+        page: wire.ManifestPage,
+        request: wire.Manifest | wire.OpenFile,
+        content_id: bytes,
+        first_index: int,
+    ) -> None:
+        """:raises Busy: where who asks could not read it as it is now, and has to wait."""
+        limit = min(request.limit or MAX_PLACED, MAX_PLACED)
+        lacks = self._fill(seen, caller, page, request, content_id, first_index, limit)
+        if lacks == "chunks":
+            self._settling.need(content_id)
+            raise Busy("it is on its way to chunk servers", retry_after_seconds=SETTLED_SECONDS)
+        if lacks == "wholes":
+            self._wholes.need(content_id)
+            raise Busy("its chunks are being made whole", retry_after_seconds=JOINED_SECONDS)
+
+    def add_pages(
+        self, caller: Caller, seen: Sight, request: wire.List, listing: wire.Listing
+    ) -> None:
+        """Say of each file of one chunk where that is, as far as there is room for it."""
+        # Very long paths leave less room.
+        size = max(0, listing.ByteSize() + MAX_DATA_BYTES - ANSWER_BYTES)
+        for node in listing.nodes:
+            page = listing.pages.add()
+            if node.chunk_count == 1 and size <= MAX_DATA_BYTES:
+                self._fill(seen, caller, page, request, node.content_id, 0, 1)
+                size += page.ByteSize()
+
+    def _fill(
+        self,
+        seen: Sight,
+        caller: Caller,
+        page: wire.ManifestPage,
+        request: _Asked,
+        content_id: bytes,
+        first_index: int,
+        limit: int,
+    ) -> str:
+        """What is lacking before it can be said to who asks; empty where it is said."""
+        is_opened = request.takes_data and not isinstance(request, wire.Manifest)
+        if is_opened and self._hot.fill(page, content_id):
+            return ""
+        ticket = self._tickets.maker(caller)
+        with self._view.moment():
+            chunks, more = seen.manifest(content_id, first_index, limit)
+            contents = {
+                index: self._view.data_of(content_id, index)
+                for index, chunk in enumerate(chunks, first_index)
+                if not chunk.stored
+            }
+        was_settled = None in contents.values()  # while we looked, by the thread that applies
+        if was_settled or (contents and not request.takes_data):
+            return "chunks"
+        if not request.knows_parts and any(chunk.parts for chunk in chunks):
+            return "wholes"
+        if is_opened and len(chunks) == 1 and chunks[0].id and not more:
+            self._hot.missed(content_id, chunks[0])
+        for index, chunk in enumerate(chunks, first_index):
+            placed = page.chunks.add(chunk=chunk.to_wire(), data=contents.get(index))
+            if chunk.id:
+                placed.ticket = ticket(chunk.id)
+                placed.replicas.extend(self.replicas(chunk))
+            for part in chunk.parts:
+                placed.parts.add(
+                    start=part.start,
+                    chunk=part.chunk.to_wire(),
+                    replicas=self.replicas(part.chunk),
+                    ticket=ticket(part.chunk.id),
+                )
+        page.more = more
+        page.locations_incomplete = not self._roster.complete
+        page.lost_disks.extend(self._roster.lost_disks)
+        return ""
+
+    def replicas(self, chunk: Chunk) -> list[wire.Replica]:
+        """Every replica that is known of, the good ones first."""
+        found = [
+            wire.Replica(
+                server=name,
+                address=self._roster[name].address,
+                rack=self._roster[name].rack,
+                state=_REPLICA_STATE[self._roster.state_told(name)],
+            )
+            for name in self._locations.holders(chunk)
+        ]
+        found += [
+            wire.Replica(
+                server=name,
+                address=self._roster[name].address,
+                state=wire.REPLICA_STATE_CORRUPT,
+            )
+            for name in sorted(self._redundancy.condemned.get(chunk.id, ()))
+        ]
+        return sorted(found, key=lambda replica: (replica.state, replica.server))
+
+
+_REPLICA_STATE = {
+    State.LIVE: wire.REPLICA_STATE_GOOD,
+    State.SUSPECT: wire.REPLICA_STATE_SUSPECT,
+    State.DEAD: wire.REPLICA_STATE_MISSING,
+}

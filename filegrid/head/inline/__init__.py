@@ -1,0 +1,1 @@
+"""Inline data: the contents of small files, kept in the log until they are flushed."""

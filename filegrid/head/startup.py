@@ -1,0 +1,149 @@
+"""A head from its data folder: all that is on its disk is opened, checked and finished first."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing, suppress
+
+from filegrid.config.settings import Settings
+from filegrid.errors import GridError, IntegrityError, InvalidRequest
+from filegrid.head.cluster.addresses import other_heads
+from filegrid.head.disk_space import give_back
+from filegrid.head.inline.replay import recall
+from filegrid.head.log import corruption
+from filegrid.head.log.journal import USUAL_SIZES, Journal, LogSizes
+from filegrid.head.log.state_executor import MAX_APPLIED
+from filegrid.head.log.state_transfer import finish
+from filegrid.head.recovery.lineage import LOG, STATE
+from filegrid.head.service import Head
+from filegrid.head.state.namespace import Namespace
+from filegrid.model import Identity
+from filegrid.net.known_heads import remembered_heads
+from filegrid.runtime import Disk, Runtime
+from filegrid.storage.ballot_file import BallotFile
+from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
+from filegrid.storage.disk import read_settled
+
+MAX_WAL_BYTES = 128 * 1024 * 1024
+"""Of SQLite's own log, to be saved from memory, which has it three times meanwhile. As a rule it
+has a quarter of this at most."""
+
+
+def open_head(
+    runtime: Runtime,
+    settings: Settings,
+    identity: Identity,
+    *,
+    create: bool,
+    on_fatal: Callable[[GridError], None],
+    certificate_expires_ms: Callable[[], int] = lambda: 0,
+    sizes: LogSizes = USUAL_SIZES,
+    head: type[Head] = Head,
+    state: type[Namespace] = Namespace,
+) -> Head:
+    """Open a head's data folder and all that is in it. Blocks.
+
+    A missing folder is made: an empty head cannot do harm, it joins as a new one (R2).
+
+    :param create: make the grid, where there is none yet.
+    :param head, state: other classes than the usual, as simulations have for an earlier release.
+    :raises GridError: one line: what is wrong with the folder, and what mends it.
+    """
+    path = str(settings.node.data)
+    with suppress(OSError):  # there may be no folder yet
+        give_back(runtime.disk, path)  # to count the start takes some room already
+    folder = DataFolder.open(
+        runtime.disk,
+        path,
+        identity=identity,
+        create=True,
+        rng=runtime.random,
+    )
+
+    def end(error: GridError) -> None:
+        if isinstance(error, IntegrityError):
+            corruption.note(runtime.disk, folder, error)
+        on_fatal(corruption.explained(runtime.disk, folder, error))
+
+    corruption.refuse(runtime.disk, folder)
+    log = Journal.open(runtime.disk, folder.within(LOG), sizes)
+    namespace = open_state(runtime.disk, folder.within(STATE), state)
+    with corruption.told(folder.path):
+        finish(runtime.disk, folder, log, namespace)
+        if recall(log, namespace):
+            raise IntegrityError(
+                "the log lacks contents of files that the state counts on",
+                folder.path,
+                advice=BEGIN_ANEW,
+            )
+        if not _has_voters(log, namespace):
+            _check_empty_start(runtime, settings, folder, create=create)
+    ballots = BallotFile(runtime.disk, folder.within("ballot"))
+    return head(
+        runtime,
+        settings,
+        identity,
+        folder=folder,
+        journal=log,
+        namespace=namespace,
+        ballots=ballots,
+        ballot=ballots.begin(settings.election.lease_seconds),
+        create=create,
+        on_fatal=end,
+        certificate_expires_ms=certificate_expires_ms,
+    )
+
+
+def _check_empty_start(
+    runtime: Runtime, settings: Settings, folder: DataFolder, *, create: bool
+) -> None:
+    """Check that a head without data can either join its grid or safely create it (R1).
+
+    :raises InvalidRequest: if it can do neither.
+    """
+    if create:
+        learned = [one for one in remembered_heads(runtime) if not one.is_same(settings.address)]
+        if learned:
+            raise InvalidRequest(
+                f"this grid already exists and has other heads ({', '.join(map(str, learned))})",
+                folder.path,
+                advice="start this head without --create, and it will rejoin them; if all heads"
+                " are lost, restore the grid (docs/backup.md)",
+            )
+    elif not other_heads(runtime, settings):
+        raise InvalidRequest(
+            "the data folder holds no grid, and no other head is known",
+            folder.path,
+            advice="mount its disk, list the other heads in node.heads, or restore the grid"
+            " (docs/backup.md); for the first start of a new grid, see docs/install.md",
+        )
+
+
+def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Namespace:
+    """The state as the disk has it, which may be older than it was shown last.
+
+    :raises IntegrityError: where it is damaged.
+    :raises DiskFailed: where it cannot be read or written.
+    """
+    with corruption.told(path):
+        if disk.exists(path):
+            disk.settle(path)
+        if disk.exists(wal := f"{path}-wal"):
+            _settle_wal(disk, wal)
+        return kind(disk.database(path), disk.database(path))
+
+
+def _settle_wal(disk: Disk, path: str) -> None:
+    """SQLite's own log, which has checksums: it may be torn, but has to be readable to its end."""
+    with closing(disk.open(path)) as file:
+        is_long = file.size() > MAX_WAL_BYTES
+    if is_long:
+        disk.settle(path)
+    else:
+        read_settled(disk, path, lambda _: True)
+
+
+def _has_voters(log: Journal, namespace: Namespace) -> bool:
+    """Whether a grid was ever made here (R1); the entry that says who votes is one of the first."""
+    first = log.read(namespace.applied_index + 1, MAX_APPLIED)
+    return bool(namespace.voters()) or any(one.entry.command.HasField("configure") for one in first)

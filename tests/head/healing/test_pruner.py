@@ -1,0 +1,87 @@
+"""Tests for :mod:`filegrid.head.healing.pruner`."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.head.healing.pruner import MAX_LOOKED_AT, Pruning
+from filegrid.head.healing.replication_plan import Work
+from filegrid.head.servers.liveness import State
+from filegrid.head.servers.redundancy import Surplus
+from filegrid.head.state.chunks import ChunkRecord
+from filegrid.head.state.redundancy_scheme import Replicated
+from filegrid.model import ContentId
+from tests.head.entries import chunk
+
+
+class _Link:
+    """Notes which chunks are to be read back, and never answers."""
+
+    def __init__(self) -> None:
+        self.asked: set[bytes] = set()
+
+    def call(self, request: Any, answer: object, *, timeout_seconds: float) -> Deferred[object]:
+        self.asked.update(request.chunk_ids)
+        return Deferred()
+
+
+class _Roster:
+    """Servers that are all well; counts how often it is asked for one."""
+
+    complete = True
+
+    def __init__(self, link: _Link) -> None:
+        self.asked = 0
+        self._server = SimpleNamespace(link=link, reported=True, fenced=True)
+
+    def state(self, name: str) -> State:
+        self.asked += 1
+        return State.LIVE
+
+    def racks(self) -> dict[str, str]:
+        return {}
+
+    def __getitem__(self, name: str) -> Any:
+        return self._server
+
+
+class Turns(SynchronousTestCase):
+    """A server is back after all that it holds was made anew: all of it is too much."""
+
+    def setUp(self) -> None:
+        self.link = _Link()
+        self.roster = _Roster(self.link)
+        self.work = {name: Work() for name in "abcd"}
+        records = [
+            ChunkRecord(chunk(1, number), ContentId(b""), 0, Replicated(1), released_ms=None)
+            for number in range(5 * MAX_LOOKED_AT)
+        ]
+        surplus = {one.chunk.id: Surplus(record=one, holders=("a", "b")) for one in records}
+        self.last = records[-1]
+        surplus[self.last.chunk.id] = Surplus(record=self.last, holders=("c", "d"))
+        fleet: Any = SimpleNamespace(
+            roster=self.roster,
+            capacity=SimpleNamespace(use=dict),
+            redundancy=SimpleNamespace(surplus=surplus, settled=True, touch=list),
+        )
+        runtime: Any = SimpleNamespace(clock=Clock())
+        self.pruning = Pruning(runtime, fleet, self.work)
+        self.addCleanup(lambda: Deferred.fromCoroutine(self.pruning.stop()))
+
+    def test_bounded(self) -> None:
+        """However many they are, a turn looks at some: a leader has to renew its lease (R5)."""
+        self.pruning.tick()
+        self.assertLessEqual(self.roster.asked, 2 * MAX_LOOKED_AT)
+        self.assertEqual(self.link.asked, set())
+
+    def test_all_have_their_turn(self) -> None:
+        """Those behind others that have to wait do not wait for them."""
+        self.work["c"].read_bytes = self.work["d"].read_bytes = 1.0
+        for _ in range(5):
+            self.pruning.tick()
+        self.assertEqual(self.link.asked, {self.last.chunk.id})

@@ -1,0 +1,60 @@
+"""Tests for :mod:`filegrid.head.log.preallocation`."""
+
+from __future__ import annotations
+
+import errno
+
+from filegrid.errors import DiskFailed
+from filegrid.head.log.journal import MAX_ZEROS_BYTES, LogSizes, path_of
+from filegrid.head.log.preallocation import Ahead
+from filegrid.storage.disk import read_file
+from tests.head.log.test_head_log import HeadLogTestCase, entries, message
+
+
+class Turns(HeadLogTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.sizes = LogSizes(ahead_bytes=3 * MAX_ZEROS_BYTES)
+        self.restart()
+        self.ahead = Ahead(self.log)
+        self.accept(message(0, 0, entries(1, 1)))
+        self.ahead.turn()
+
+    def steps(self) -> int:
+        """Of zeros that were written."""
+        return len(read_file(self.disk, path_of("/node/log", 1))) // MAX_ZEROS_BYTES
+
+    def test_quiet(self) -> None:
+        """They are written once nothing came between two turns."""
+        self.accept(message(1, 1, entries(2, 2)))
+        self.ahead.turn()
+        self.assertEqual(self.steps(), 0)
+        self.ahead.turn()
+        self.assertEqual(self.steps(), 3)
+
+    def test_gives_way(self) -> None:
+        """An entry waits for one step at most; the others follow in the next pause."""
+        self.threads.stepped = True
+        self.ahead.turn()
+        answer = self.begin(message(1, 1, entries(2, 2)))
+        for _ in range(2):
+            self.threads.step("journal")
+        self.assertTrue(self.successResultOf(answer).accepted)
+        self.assertEqual(self.steps(), 1)
+        self.threads.stepped = False
+        for _ in range(2):
+            self.ahead.turn()
+        self.assertEqual(self.steps(), 3)
+
+    def test_little_room(self) -> None:
+        """A disk that gets full has none, until there is room again (R22)."""
+        for is_roomy, steps in ((False, 0), (True, 3)):
+            self.patch(self.log, "is_roomy", is_roomy.__bool__)
+            self.ahead.turn()
+            self.assertEqual(self.steps(), steps)
+
+    def test_disk_fails(self) -> None:
+        """The head ends (R16)."""
+        self.disk.fail_next("datasync", errno.EIO)
+        self.ahead.turn()
+        self.assertEqual([type(one) for one in self.fatal], [DiskFailed])
