@@ -55,12 +55,12 @@ SEGMENT = Format(
 FENCE = Format(what="a chunk server's fence", drawn_in="filegrid.chunk.fence", releases={1: _FIRST})
 TICKETS = Format(
     what="what a chunk server checks tickets with",
-    drawn_in="filegrid.chunk.gate",
+    drawn_in="filegrid.chunk.ticket_check",
     releases={1: RELEASES[Level.RIGHTS]},
 )
 VERIFIED = Format(
     what="when a chunk server read back what it holds",
-    drawn_in="filegrid.chunk.verified",
+    drawn_in="filegrid.chunk.scrub_times",
     releases={1: _FIRST},
 )
 VOTE = Format(

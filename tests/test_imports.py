@@ -126,8 +126,8 @@ PURE = (
     "head/servers/redundancy.py",
     "chunk/format.py",
     "chunk/inventory.py",
-    "health/judgement.py",
-    "health/deliberation.py",
+    "health/judge.py",
+    "health/damping.py",
     "gateway/s3/chunked.py",
     "gateway/s3/signature.py",
 )

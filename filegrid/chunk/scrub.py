@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.verified import Turn, Verifications, Verified, open_verifications
+from filegrid.chunk.scrub_times import Turn, Verifications, Verified, open_verifications
 from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import GridError
 from filegrid.model import Chunk, ChunkId

@@ -8,17 +8,17 @@ from functools import partial
 from google.protobuf.message import Message
 from twisted.logger import Logger
 
-from filegrid.chunk.copying import Copying
-from filegrid.chunk.disks import Disks
+from filegrid.chunk.disk_monitor import Disks
 from filegrid.chunk.fence import Fence
-from filegrid.chunk.gate import Gate
-from filegrid.chunk.heads import HeadLinks
+from filegrid.chunk.head_links import HeadLinks
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.pace import Pace
+from filegrid.chunk.replicator import Copying
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.store import SMALL_BYTES, Store
+from filegrid.chunk.throttle import Pace
+from filegrid.chunk.ticket_check import Gate
 from filegrid.chunk.transfers import Transfers
 from filegrid.chunk.volume import Volume
 from filegrid.chunk.volumes import Volumes

@@ -22,9 +22,9 @@ from twisted.logger import Logger
 from filegrid.chunk.format import HEADER_BYTES, decode_header, digests_offset, file_bytes
 from filegrid.chunk.reader import ChunkReader, damage, pread
 from filegrid.chunk.record import Content
-from filegrid.chunk.sealing import ChunkWriter
 from filegrid.chunk.segments import SEGMENT_BYTES, Segments
-from filegrid.chunk.small import SmallWriter, Writer, whole_content
+from filegrid.chunk.small_writer import SmallWriter, Writer, whole_content
+from filegrid.chunk.writer import ChunkWriter
 from filegrid.errors import GridError, IntegrityError, InvalidRequest, NoSpace, NoSuchChunk
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, CHUNK_ID_BYTES, MAX_CHUNK_BYTES, Chunk, ChunkId

@@ -13,13 +13,13 @@ from twisted.python.failure import Failure
 
 from filegrid.auth.tickets import session_part
 from filegrid.chunk import small_batch
-from filegrid.chunk.gate import Gate
-from filegrid.chunk.intake import Forward, begin, intake_from
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
 from filegrid.chunk.open_files import OpenFiles
 from filegrid.chunk.reader import ChunkReader
+from filegrid.chunk.receiver import Forward, begin, intake_from
 from filegrid.chunk.scrub import Scrub
+from filegrid.chunk.ticket_check import Gate
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import (
     GridError,

@@ -14,7 +14,7 @@ from contextlib import suppress
 from twisted.logger import Logger
 
 from filegrid.chunk.reader import ChunkReader
-from filegrid.chunk.small import Writer
+from filegrid.chunk.small_writer import Writer
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.errors import DiskFailed, GridError, NoSpace, NoSuchChunk

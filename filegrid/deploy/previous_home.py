@@ -113,7 +113,7 @@ class PreviousHome:
 
         :raises IntegrityError: where what it kept of that is damaged.
         """
-        from filegrid.chunk.gate import Gate
+        from filegrid.chunk.ticket_check import Gate
 
         gates = [
             Gate(RealDisk(), str(path / "tickets"), lambda: 0.0)

@@ -20,10 +20,10 @@ from filegrid.errors import GridError, IsAFolder
 from filegrid.fsspec import options
 from filegrid.fsspec.connections import connected
 from filegrid.fsspec.files import CachedFile, CompressedFile, ReadFile, TransactionFile
-from filegrid.fsspec.names import Names
+from filegrid.fsspec.namespace import Names
+from filegrid.fsspec.operations import do_all, make, read_ranges
 from filegrid.fsspec.plans import plan
 from filegrid.fsspec.transfers import download, transfer_all, upload
-from filegrid.fsspec.verbs import do_all, make, read_ranges
 
 
 class GridFileSystem(Names):

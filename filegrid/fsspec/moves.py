@@ -8,8 +8,8 @@ from typing import Any
 
 from filegrid.client import GridClient
 from filegrid.errors import InvalidRequest
+from filegrid.fsspec.operations import do_all, list_below, make, remove_deepest_first, remove_empty
 from filegrid.fsspec.plans import Pairs
-from filegrid.fsspec.verbs import do_all, list_below, make, remove_deepest_first, remove_empty
 
 
 async def rename(client: GridClient, source: str, target: str, **options: Any) -> None:

@@ -11,8 +11,8 @@ from typing import Any
 from fsspec.callbacks import DEFAULT_CALLBACK
 
 from filegrid.client import GridClient
+from filegrid.fsspec.operations import do_all, look, make
 from filegrid.fsspec.plans import Pairs
-from filegrid.fsspec.verbs import do_all, look, make
 
 
 async def upload(

@@ -30,7 +30,7 @@ from filegrid.gateway.archives import ARCHIVES
 from filegrid.gateway.conditions import http_date, wanted_span
 from filegrid.gateway.content_types import BINARY, type_of
 from filegrid.gateway.streams import WHOLE_BYTES, body_of
-from filegrid.gateway.unfinished import Expiry
+from filegrid.gateway.upload_expiry import Expiry
 from filegrid.http.messages import (
     Answer,
     Body,

@@ -13,9 +13,9 @@ from twisted.internet.defer import Deferred, TimeoutError
 from filegrid.client import GridClient
 from filegrid.errors import GridError, NotPermitted, Unavailable, one_line
 from filegrid.gateway.callers import Callers
-from filegrid.gateway.figures import figures
-from filegrid.gateway.glance import ASK_SECONDS, Glance
+from filegrid.gateway.grid_metrics import figures
 from filegrid.gateway.latencies import Latencies
+from filegrid.gateway.status_request import ASK_SECONDS, Glance
 from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.monitoring.exposition import CONTENT_TYPE, exposition
 from filegrid.monitoring.process import process_figures

@@ -17,7 +17,7 @@ from filegrid.client import GridClient
 from filegrid.errors import Busy
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.latencies import Latencies
-from filegrid.gateway.s3.door import S3
+from filegrid.gateway.s3.router import S3
 from filegrid.gateway.web import Web
 from filegrid.http.connection import Connection, make_room
 from filegrid.http.messages import Answer, Request

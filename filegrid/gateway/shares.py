@@ -28,7 +28,7 @@ from filegrid.errors import (
 )
 from filegrid.gateway import options
 from filegrid.gateway.files import is_folder_cached, path_of, send_archive, send_file
-from filegrid.gateway.page import shared
+from filegrid.gateway.page import share_pages
 from filegrid.http.messages import Answer, HttpError, Request, from_header
 from filegrid.http.statuses import status_of
 from filegrid.model import UPLOADS, join_path, split_path
@@ -103,8 +103,8 @@ async def _send(client: GridClient, share: Share, request: Request, names: Seque
         raise
     top = b"/".join(request.path.split(b"/")[:3]).decode()
     own = share.path.rpartition("/")[2] or "files"
-    page = shared.listing(client, path, f"{top}/", [own, *names])
-    return Answer(headers=shared.HEADERS, body=page)
+    page = share_pages.listing(client, path, f"{top}/", [own, *names])
+    return Answer(headers=share_pages.HEADERS, body=page)
 
 
 async def _take(client: GridClient, share: Share, request: Request, names: Sequence[str]) -> Answer:
@@ -113,7 +113,7 @@ async def _take(client: GridClient, share: Share, request: Request, names: Seque
         if options.parameters(request, "archive", ignore_unknown=True):
             raise HttpError(405, "this link is for adding files only", [("Allow", "PUT")])
         folder = await client.stat(share.path)  # or its maker may add nothing any more
-        return Answer(headers=shared.HEADERS, body=shared.drop(folder.name))
+        return Answer(headers=share_pages.HEADERS, body=share_pages.drop(folder.name))
     if request.method != "PUT":
         raise HttpError(405, "this link is to add files, by PUT", [("Allow", "GET, HEAD, PUT")])
     if len(names) != 1 or request.path.endswith(b"/"):
@@ -167,5 +167,5 @@ def _failed(request: Request, error: GridError) -> Answer:
     """What a stranger is told."""
     status = 404 if isinstance(error, NotPermitted) else status_of(error)
     if status == 404 and "text/html" in (request.headers.get("accept") or ""):
-        return Answer(status=404, headers=shared.HEADERS, body=shared.ended())
+        return Answer(status=404, headers=share_pages.HEADERS, body=share_pages.ended())
     raise HttpError(status, _WORDS.get(status, "it could not be done"), _OWN) from error

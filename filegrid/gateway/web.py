@@ -12,12 +12,12 @@ from collections.abc import Mapping
 from filegrid.client import GridClient
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.files import Files
-from filegrid.gateway.glance import Glance
 from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.metrics import Metrics
-from filegrid.gateway.page.door import Page
+from filegrid.gateway.page.router import Page
 from filegrid.gateway.page.sessions import Sessions
 from filegrid.gateway.shares import Shares
+from filegrid.gateway.status_request import Glance
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 
 

@@ -14,16 +14,16 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from filegrid.config.settings import Settings
-from filegrid.election.chronicle import Chronicle
+from filegrid.election.event_log import Chronicle
 from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot, LogPosition
 from filegrid.election.opinion import REPEAT_SECONDS, Opinion, Opinions
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
-from filegrid.health.chronicle_file import ChronicleFile
-from filegrid.health.deliberation import Deliberation, Verdict
-from filegrid.health.judgement import Judge
-from filegrid.health.probing import Probing
+from filegrid.health.damping import Deliberation, Verdict
+from filegrid.health.event_log_file import ChronicleFile
+from filegrid.health.judge import Judge
+from filegrid.health.prober import Probing
 from filegrid.model import HEADS, HEALTH_NODES, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.certificate_renewal import ask_heads

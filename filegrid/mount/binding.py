@@ -24,10 +24,10 @@ from twisted.logger import Logger
 
 from filegrid.client import NANOSECONDS, Runner, Stat
 from filegrid.errors import GridError
-from filegrid.mount.answers import READ_BYTES, attributes, number_of
-from filegrid.mount.kernel import KernelCache, asking_process
+from filegrid.mount.kernel_cache import KernelCache, asking_process
 from filegrid.mount.listing import Listing
 from filegrid.mount.open_file import OpenFile
+from filegrid.mount.replies import READ_BYTES, attributes, number_of
 from filegrid.mount.tree import Tree
 from filegrid.runtime import Bytes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from filegrid.client import Capacity, Change, Content, FileEditor, GridClient, Stat
-from filegrid.mount.ahead import Ahead
+from filegrid.mount.read_ahead import Ahead
 from filegrid.runtime import Bytes
 
 

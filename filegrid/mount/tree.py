@@ -16,11 +16,11 @@ from filegrid.errors import (
     NotAFolder,
     VersionConflict,
 )
-from filegrid.mount.ahead import Ahead
-from filegrid.mount.known import MAX_KNOWN, Known
-from filegrid.mount.leaving import HIDDEN, Leaving
+from filegrid.mount.attribute_cache import MAX_KNOWN, Known
+from filegrid.mount.hidden_files import HIDDEN, Leaving
 from filegrid.mount.listing import Listing
 from filegrid.mount.open_file import OpenFile
+from filegrid.mount.read_ahead import Ahead
 from filegrid.net.tasks import Tasks
 
 ROOM_SECONDS = 2.0

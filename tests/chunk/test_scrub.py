@@ -18,7 +18,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
 from filegrid.chunk.scrub import BUSY_TRANSFERS, LATE, MAX_HURRY, ROUND, Scrub, pace
-from filegrid.chunk.verified import Verifications, open_verifications
+from filegrid.chunk.scrub_times import Verifications, open_verifications
 from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import DiskFailed, GridError
 from filegrid.model import Chunk

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.chunk.disks import Disks
+from filegrid.chunk.disk_monitor import Disks
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.chunk.volumes import Volumes

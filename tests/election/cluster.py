@@ -2,7 +2,7 @@
 
 Each member drives the machine as a head does: what it says waits for its ballot, its log is taken
 from whom it obeys, and its acknowledgements are checked again after the sync. The checkers
-(:mod:`tests.election.promises`) look on after every event.
+(:mod:`tests.election.invariants`) look on after every event.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot, Election, LogPosition, Message
 from filegrid.election.quorum import Member, Membership
 from filegrid.election.table import State
-from tests.election.promises import Promises
+from tests.election.invariants import Promises
 
 LEASE_SECONDS = 1.0
 QUICK_SECONDS = Timing(lease_seconds=LEASE_SECONDS).reply_seconds / 4

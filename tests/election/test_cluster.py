@@ -12,8 +12,8 @@ from filegrid.election.messages import Rank
 from filegrid.election.table import State
 from tests.election import mutants
 from tests.election.cluster import CALM, LEASE_SECONDS, Cluster, Node, newest_membership
-from tests.election.promises import Broken
-from tests.election.storm import ELECTED_WITHIN_SECONDS, endure
+from tests.election.faults import ELECTED_WITHIN_SECONDS, endure
+from tests.election.invariants import Broken
 
 STORMS = 100
 MAX_STORMS = 400

@@ -14,7 +14,7 @@ from upath.registry import get_upath_class
 
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder, Unavailable
-from filegrid.fsspec import filesystem, names
+from filegrid.fsspec import filesystem, namespace
 from filegrid.fsspec.path import GridPath
 from filegrid.protocol.wire.values_pb2 import Attributes
 from tests.fsspec.case import FileSystemCase
@@ -178,13 +178,13 @@ class Names(FileSystemCase):
         fs.mv("/a", "/new/", recursive=True, maxdepth=2)
         self.assertEqual(fs.find("/a"), ["/a/b/deep/h"])
         self.assertIn("/new/a/b/g", fs.find("/new"))
-        move_all = names.move_all
+        move_all = namespace.move_all
 
         async def move_late(*args: Any, **choices: Any) -> None:
             await self.client.write_bytes("/new/a/b/late", b"")
             await move_all(*args, **choices)
 
-        patch = self.patch(names, "move_all", move_late)
+        patch = self.patch(namespace, "move_all", move_late)
         fs.mv("/new/a/*", "/third/", recursive=True)
         self.assertEqual(fs.find("/new"), ["/new/a/b/late"])
         patch.restore()

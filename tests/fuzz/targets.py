@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 from filegrid.errors import InvalidPath
 from filegrid.gateway import conditions
 from filegrid.gateway.files import path_of
-from filegrid.gateway.s3 import markup
+from filegrid.gateway.s3 import xml_documents
 from filegrid.gateway.s3.chunked import ChunkedBody
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.signature import Chain, read_claim
@@ -104,7 +104,7 @@ def _decoded(pieces: Sequence[bytes], chain: Chain | None) -> object:
 def xml(data: bytes) -> None:
     """Check that an accepted document has the text that ElementTree finds in it."""
     try:
-        root = markup.parse(data, "Delete")
+        root = xml_documents.parse(data, "Delete")
     except S3Error:
         return
     if len(data) < 4096:  # ElementTree needs quadratic memory for namespaces

@@ -9,7 +9,7 @@ from random import Random
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.gateway.s3 import markup
+from filegrid.gateway.s3 import xml_documents
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.http.messages import BytesBody, read_whole
 from tests.fuzz.targets import TARGETS, stretched
@@ -97,24 +97,25 @@ class XmlLimits(SynchronousTestCase):
     def test_long_namespace(self):
         tags = b"".join(b"<t%d/>" % number for number in range(5000))
         data = b'<Delete xmlns="%s">%s</Delete>' % (b"n" * 15_000, tags)
-        self.assertLess(peak_bytes(lambda: markup.parse(data, "Delete")), 5_000_000)
+        self.assertLess(peak_bytes(lambda: xml_documents.parse(data, "Delete")), 5_000_000)
 
     def test_rejected(self):
         attributes = b"".join(b' a%d=""' % number for number in range(10_000))
         for data in (
-            b"<Delete>%s%s</Delete>" % (b"<a>" * markup.MAX_DEPTH, b"</a>" * markup.MAX_DEPTH),
-            b"<Delete>%s</Delete>" % (b"<a/>" * markup.MAX_NODES),
-            b"<Delete><%s/></Delete>" % (b"a" * (markup.MAX_NAME_LENGTH + 1)),
+            b"<Delete>%s%s</Delete>"
+            % (b"<a>" * xml_documents.MAX_DEPTH, b"</a>" * xml_documents.MAX_DEPTH),
+            b"<Delete>%s</Delete>" % (b"<a/>" * xml_documents.MAX_NODES),
+            b"<Delete><%s/></Delete>" % (b"a" * (xml_documents.MAX_NAME_LENGTH + 1)),
             b"<Delete%s/>" % attributes,
             b'<!DOCTYPE Delete [<!ENTITY a "b">]><Delete>&a;</Delete>',
             b'<?xml version="1.0" encoding="unknown"?><Delete/>',
             b"<Other/>",
             b"",
         ):
-            error = self.assertRaises(S3Error, markup.parse, data, "Delete")
+            error = self.assertRaises(S3Error, xml_documents.parse, data, "Delete")
             self.assertEqual(error.code, "MalformedXML", data[:60])
 
     def test_largest_upload(self):
         part = b"<Part><PartNumber>1</PartNumber><ETag>e</ETag><ChecksumCRC32/></Part>"
-        root = markup.parse(b"<Complete>%s</Complete>" % (part * 10_000), "Complete")
-        self.assertEqual([markup.text_of(one, "ETag") for one in root], ["e"] * 10_000)
+        root = xml_documents.parse(b"<Complete>%s</Complete>" % (part * 10_000), "Complete")
+        self.assertEqual([xml_documents.text_of(one, "ETag") for one in root], ["e"] * 10_000)

@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from filegrid.client.admin.status import status_document
-from filegrid.gateway.figures import figures
+from filegrid.gateway.grid_metrics import figures
 from filegrid.protocol.wire import head_pb2 as wire
 
 ROOT = Path(__file__).parents[2]

@@ -6,7 +6,7 @@ import random
 from dataclasses import replace
 from functools import wraps
 
-from filegrid.chunk.heads import MAX_PAUSE_SECONDS
+from filegrid.chunk.head_links import MAX_PAUSE_SECONDS
 from filegrid.chunk.service import open_chunk_server
 from filegrid.head.servers.roster import Roster
 from filegrid.simulation.disk import SimulatedDisk

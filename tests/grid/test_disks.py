@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from unittest import mock
 
-from filegrid.chunk.disks import Disks
+from filegrid.chunk.disk_monitor import Disks
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition
@@ -158,7 +158,7 @@ class Several(DiskCase):
         volume = max(list(node._store)[1:], key=lambda one: len(one.store.ids()))
         lost = Checked(condition=Condition.LOST, trouble="it has not answered for 5 s")
         with (
-            mock.patch("filegrid.chunk.disks.AT_ONCE", 1),
+            mock.patch("filegrid.chunk.disk_monitor.AT_ONCE", 1),
             mock.patch.object(Disks, "_pause", lambda disks: disks._runtime.sleep(1)),
         ):
             node._disks._tasks.begin(node._disks._found(volume, lost))

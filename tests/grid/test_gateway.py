@@ -23,8 +23,8 @@ from filegrid.errors import Busy, GridError, NoSuchPath
 from filegrid.gateway import service
 from filegrid.gateway.callers import PROOF_SECONDS
 from filegrid.gateway.files import Files
-from filegrid.gateway.glance import FRESH_SECONDS
 from filegrid.gateway.service import Gateway
+from filegrid.gateway.status_request import FRESH_SECONDS
 from filegrid.http.connection import Connection
 from filegrid.http.messages import (
     Answer,

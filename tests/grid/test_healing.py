@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from itertools import combinations, cycle
 from unittest import mock
 
-from filegrid.chunk import copying, pace
+from filegrid.chunk import replicator, throttle
 from filegrid.config.settings import Repair
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.replication_plan import Copy
@@ -295,7 +295,7 @@ class Yielding(HealingCase):
 
     def test_clients_first(self) -> None:
         """While a client reads, replicas are made slowly."""
-        self.patch(pace, "YIELDING_BYTES_PER_SECOND", CHUNK)
+        self.patch(throttle, "YIELDING_BYTES_PER_SECOND", CHUNK)
         self.fill(100)
         undisturbed = self.heal("chunk-1", reading=False)
         self.assertGreater(self.heal("chunk-2", reading=True), 2 * undisturbed)
@@ -420,7 +420,7 @@ class Together(HealingCase):
             self.questions.append(len(chunks))
             return await fetch_chunks(pool, address, chunks, timeout_seconds=timeout_seconds)
 
-        self.patch(copying, "fetch_chunks", counted)
+        self.patch(replicator, "fetch_chunks", counted)
         self.names = [f"/small/{number:02}" for number in range(60)]
         self.run_(self.client.mkdir("/small"))
         for name in self.names:

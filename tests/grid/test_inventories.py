@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest import mock
 
-from filegrid.chunk.heads import HeadLinks
+from filegrid.chunk.head_links import HeadLinks
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.service import ChunkServer
 from filegrid.head.servers import inventories

@@ -10,8 +10,8 @@ from collections.abc import Callable
 
 from twisted.internet.defer import Deferred, succeed
 
-from filegrid.gateway.glance import FRESH_SECONDS
 from filegrid.gateway.service import Gateway
+from filegrid.gateway.status_request import FRESH_SECONDS
 from filegrid.http.connection import Connection
 from filegrid.http.messages import Headers, HttpError, Request
 from filegrid.model import Identity, Role

@@ -13,14 +13,14 @@ from twisted.internet.testing import MemoryReactor, StringTransport
 from filegrid.client import namespace
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, NoSuchPath
-from filegrid.gateway import unfinished
+from filegrid.gateway import upload_expiry
 from filegrid.gateway.callers import PROOF_SECONDS, Callers
-from filegrid.gateway.glance import Glance
-from filegrid.gateway.page import folders, pieces, sessions
-from filegrid.gateway.page.door import CHECK_SECONDS, Page
+from filegrid.gateway.page import folders, sessions, uploads
 from filegrid.gateway.page.local import LocalPage
-from filegrid.gateway.page.owner import Owner
+from filegrid.gateway.page.local_user import Owner
+from filegrid.gateway.page.router import CHECK_SECONDS, Page
 from filegrid.gateway.page.sessions import COOKIE
+from filegrid.gateway.status_request import Glance
 from filegrid.http.messages import Answer, BytesBody, Headers, HttpError, Request
 from filegrid.http.statuses import answer_to
 from filegrid.model import Identity, Role
@@ -369,7 +369,7 @@ class Uploads(PageCase):
 
     def test_pieces(self) -> None:
         """A large file comes in pieces, and goes on where it was, at another gateway too."""
-        self.patch(pieces, "LEAST_PIECE_BYTES", 2 * CHUNK)
+        self.patch(uploads, "LEAST_PIECE_BYTES", 2 * CHUNK)
         data, cookie = content(5 * CHUNK + 7), self.log_in()
         said = {"path": "/new/deep/large", "size": len(data), "changed": 5, "type": "text/x"}
         for number, page in enumerate((self.page, self.new_page("gateway-2"), self.page), 1):
@@ -394,8 +394,8 @@ class Uploads(PageCase):
     def test_forgotten(self) -> None:
         """A large file that never came whole is given back after its time, wherever it was to be,
         once somebody looks at anything in the same folder at the top."""
-        self.patch(unfinished, "KEEP_SECONDS", 30.0)
-        self.patch(unfinished, "LOOK_SECONDS", 5.0)
+        self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
+        self.patch(upload_expiry, "LOOK_SECONDS", 5.0)
         cookie = self.log_in()
         self.run_(self.client.mkdir("/docs/a/b", parents=True))
         for path, looks in (("/docs/a/b/large", "/page/list/docs"), ("/large", "/page/list/")):
@@ -428,7 +428,7 @@ class Uploads(PageCase):
 
             said = json.dumps({"path": f"/{name}", "size": 9, "changed": 5}).encode()
             request = Request(method="POST", target=b"/", headers=Headers(), body=BytesBody(said))
-            handler = pieces.Pieces(client_for).handlers["POST", "begin-upload"]
+            handler = uploads.Pieces(client_for).handlers["POST", "begin-upload"]
             answer = self.run_(handler(request))
             assert isinstance(answer.body, bytes)
             return str(json.loads(answer.body)["folder"])
@@ -449,7 +449,7 @@ class Uploads(PageCase):
             (100 * mib, 10 * mib, 40 * mib),
             (10**12, 64 * mib, 128 * mib),
         ):
-            self.assertEqual(pieces.piece_bytes(size, chunk_bytes), wanted)
+            self.assertEqual(uploads.piece_bytes(size, chunk_bytes), wanted)
 
 
 class Live(PageCase):

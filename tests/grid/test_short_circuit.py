@@ -7,7 +7,7 @@ from dataclasses import replace
 from unittest import mock
 
 from filegrid.chunk import transfers
-from filegrid.chunk.copying import Copying
+from filegrid.chunk.replicator import Copying
 from filegrid.chunk.transfers import Transfers
 from filegrid.client.read.source import Source
 from filegrid.client.servers.context import Context

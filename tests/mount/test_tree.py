@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 
 from filegrid.errors import NotAFolder
-from filegrid.mount import known
-from filegrid.mount.answers import attributes, number_of
+from filegrid.mount import attribute_cache
+from filegrid.mount.replies import attributes, number_of
 from filegrid.mount.tree import Tree
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -105,7 +105,7 @@ class Looking(TreeCase):
         """However much others do in a folder that was made here, little of it is kept in mind."""
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
-        self.patch(known, "MAX_KNOWN", 3)
+        self.patch(attribute_cache, "MAX_KNOWN", 3)
         self.tree._known._stats.capacity = 3
         for number in range(9):
             self.run_(self.other.write_bytes(f"/a/b/new/{number}", b"1"))

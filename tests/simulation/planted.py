@@ -15,10 +15,10 @@ from typing import Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from filegrid.auth.tickets import Keys
-from filegrid.chunk import intake
+from filegrid.chunk import receiver
 from filegrid.chunk.fence import Fence
-from filegrid.chunk.gate import Gate
 from filegrid.chunk.store import Store
+from filegrid.chunk.ticket_check import Gate
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.chunk.volumes import Volumes
 from filegrid.client.read.content import Content
@@ -450,7 +450,7 @@ def _late_servers_waited_for(patch: Patch) -> None:
 
 def _writers_not_discarded(patch: Patch) -> None:
     """What was begun for nobody, as its disk hung, is kept."""
-    patch(intake, "claimed", lambda beginning, _: beginning)
+    patch(receiver, "claimed", lambda beginning, _: beginning)
 
 
 def _state_not_synced(patch: Patch) -> None:

@@ -11,8 +11,8 @@ from dataclasses import asdict
 
 from filegrid.client import invite, revoke
 from filegrid.errors import InvalidRequest
+from filegrid.gateway.page.json_api import asked, asked_texts, flag_in, number_in, text_in, told
 from filegrid.gateway.page.sessions import Users
-from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import HOLDERS, Role
 from filegrid.net.pki.authority import Authority

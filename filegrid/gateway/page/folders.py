@@ -11,8 +11,8 @@ from filegrid.client import Grant, Trashed, good_replicas
 from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
 from filegrid.gateway.options import parameters
-from filegrid.gateway.page.spoken import asked, asked_texts, flag_in, number_in, text_in, told
-from filegrid.gateway.unfinished import Expiry
+from filegrid.gateway.page.json_api import asked, asked_texts, flag_in, number_in, text_in, told
+from filegrid.gateway.upload_expiry import Expiry
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import UPLOADS
 

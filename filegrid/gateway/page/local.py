@@ -11,9 +11,9 @@ from twisted.internet.protocol import Factory
 
 from filegrid.client import GridClient
 from filegrid.errors import Unavailable
-from filegrid.gateway.glance import Glance
-from filegrid.gateway.page.door import Page
-from filegrid.gateway.page.owner import Owner
+from filegrid.gateway.page.local_user import Owner
+from filegrid.gateway.page.router import Page
+from filegrid.gateway.status_request import Glance
 from filegrid.http.connection import Connection
 from filegrid.net.pki.authority import Authority
 

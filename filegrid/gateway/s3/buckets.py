@@ -6,8 +6,8 @@ from filegrid.client import Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error, not_there
-from filegrid.gateway.s3.markup import parse
 from filegrid.gateway.s3.target import encoded
+from filegrid.gateway.s3.xml_documents import parse
 from filegrid.http.messages import Answer
 
 _NAMELESS = "us-east-1"

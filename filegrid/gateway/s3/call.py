@@ -10,9 +10,9 @@ from typing import Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from filegrid.client import GridClient
-from filegrid.gateway.s3.incoming import Incoming
-from filegrid.gateway.s3.markup import Value, document
+from filegrid.gateway.s3.request_body import Incoming
 from filegrid.gateway.s3.target import Target, bucket_path, key_path
+from filegrid.gateway.s3.xml_documents import Value, document
 from filegrid.http.messages import Answer, Request
 
 

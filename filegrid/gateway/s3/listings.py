@@ -11,9 +11,9 @@ from filegrid.client import Stat
 from filegrid.gateway.s3.buckets import OWNER, need_bucket
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.places import behind_hidden, is_hidden
 from filegrid.gateway.s3.properties import FOLDER, Sums, etag_of
 from filegrid.gateway.s3.target import encoded
+from filegrid.gateway.s3.upload_folders import behind_hidden, is_hidden
 from filegrid.http.messages import Answer
 
 MAX_KEYS = 1000

@@ -28,11 +28,8 @@ from filegrid.gateway.s3.conditions import (
     read_span,
 )
 from filegrid.gateway.s3.errors import S3Error, not_there, of_grid
-from filegrid.gateway.s3.lasting import answer_when_done
-from filegrid.gateway.s3.markup import MAX_BYTES, Value, parse, text_of
-from filegrid.gateway.s3.properties import KEPT, SUMS, Sums, etag_of, headers_of, said_in
-from filegrid.gateway.s3.stored_checksums import checksum_of
-from filegrid.gateway.s3.storing import (
+from filegrid.gateway.s3.long_requests import answer_when_done
+from filegrid.gateway.s3.object_store import (
     drop_folder,
     in_folder,
     is_key,
@@ -41,7 +38,10 @@ from filegrid.gateway.s3.storing import (
     store,
     tidy_if_allowed,
 )
+from filegrid.gateway.s3.properties import KEPT, SUMS, Sums, etag_of, headers_of, said_in
+from filegrid.gateway.s3.stored_checksums import checksum_of
 from filegrid.gateway.s3.target import key_path, read_target
+from filegrid.gateway.s3.xml_documents import MAX_BYTES, Value, parse, text_of
 from filegrid.gateway.streams import body_of
 from filegrid.http.messages import Answer, as_header
 

@@ -16,7 +16,15 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from enum import Enum
 
-from filegrid.gateway.s3 import buckets, completing, emptied, listings, objects, parts, uploads
+from filegrid.gateway.s3 import (
+    buckets,
+    complete_upload,
+    delete_bucket,
+    listings,
+    objects,
+    parts,
+    uploads,
+)
 from filegrid.gateway.s3.call import Handler
 from filegrid.gateway.s3.checksums import ALGORITHMS, PREFIX
 from filegrid.gateway.s3.errors import S3Error, not_there
@@ -81,7 +89,7 @@ OPERATIONS: Sequence[Operation] = (
     ),
     Operation("HeadBucket", "HEAD", Resource.BUCKET, buckets.head_bucket),
     Operation("CreateBucket", "PUT", Resource.BUCKET, buckets.create_bucket, headers=_CHECKSUMS),
-    Operation("DeleteBucket", "DELETE", Resource.BUCKET, emptied.delete_bucket),
+    Operation("DeleteBucket", "DELETE", Resource.BUCKET, delete_bucket.delete_bucket),
     Operation("GetBucketLocation", "GET", Resource.BUCKET, buckets.get_location, "location"),
     Operation("GetBucketVersioning", "GET", Resource.BUCKET, buckets.get_versioning, "versioning"),
     Operation(
@@ -207,7 +215,7 @@ OPERATIONS: Sequence[Operation] = (
         "CompleteMultipartUpload",
         "POST",
         Resource.OBJECT,
-        completing.complete_upload,
+        complete_upload.complete_upload,
         "uploadId",
         headers=(*_REPEATED, *_WRITE_CONDITIONS, *_CHECKSUMS, "x-amz-mp-object-size"),
     ),

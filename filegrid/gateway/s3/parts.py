@@ -6,18 +6,18 @@ from dataclasses import replace
 
 from filegrid.client import Attributes, Stat
 from filegrid.errors import NoSuchPath
-from filegrid.gateway.s3.borrowed import borrow
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.checksums import PREFIX, elements, requested_algorithm
 from filegrid.gateway.s3.conditions import copy_span
+from filegrid.gateway.s3.copy_sources import borrow
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.lasting import answer_when_done
-from filegrid.gateway.s3.markup import Value
+from filegrid.gateway.s3.long_requests import answer_when_done
+from filegrid.gateway.s3.object_store import store
 from filegrid.gateway.s3.objects import find_source
-from filegrid.gateway.s3.places import ALGORITHM, find_upload, no_upload
 from filegrid.gateway.s3.properties import Sums, etag_of
 from filegrid.gateway.s3.stored_checksums import checksum_of
-from filegrid.gateway.s3.storing import store
+from filegrid.gateway.s3.upload_folders import ALGORITHM, find_upload, no_upload
+from filegrid.gateway.s3.xml_documents import Value
 from filegrid.http.messages import Answer
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES
 

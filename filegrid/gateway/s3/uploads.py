@@ -1,4 +1,4 @@
-"""Uploads in parts: begun, listed, given up. See :mod:`filegrid.gateway.s3.places`."""
+"""Uploads in parts: begun, listed, given up. See :mod:`filegrid.gateway.s3.upload_folders`."""
 
 from __future__ import annotations
 
@@ -7,15 +7,17 @@ from dataclasses import replace
 
 from filegrid.client import Stat
 from filegrid.errors import NoSuchPath, NotPermitted
-from filegrid.gateway.s3.borrowed import size_of
 from filegrid.gateway.s3.buckets import OWNER, need_bucket
 from filegrid.gateway.s3.call import Call, iso, xml
 from filegrid.gateway.s3.checksums import PREFIX, elements, multipart_type, requested_algorithm
 from filegrid.gateway.s3.conditions import parse_seconds, precondition_failed
+from filegrid.gateway.s3.copy_sources import size_of
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.listings import Names
+from filegrid.gateway.s3.object_store import make_one, parent_of, tidy_if_allowed
 from filegrid.gateway.s3.parts import MAX_PARTS
-from filegrid.gateway.s3.places import (
+from filegrid.gateway.s3.properties import Sums, etag_of, said_in
+from filegrid.gateway.s3.upload_folders import (
     ALGORITHM,
     KEY,
     TYPE,
@@ -24,9 +26,7 @@ from filegrid.gateway.s3.places import (
     find_upload,
     no_upload,
 )
-from filegrid.gateway.s3.properties import Sums, etag_of, said_in
-from filegrid.gateway.s3.storing import make_one, parent_of, tidy_if_allowed
-from filegrid.gateway.unfinished import begin_upload
+from filegrid.gateway.upload_expiry import begin_upload
 from filegrid.http.messages import Answer
 
 MAX_LISTED = 1000
@@ -120,7 +120,7 @@ def _describe(part: Stat) -> dict[str, str | int]:
 
 async def list_uploads(call: Call) -> Answer:
     """Those of the bucket, and of the folders that the prefix names: see
-    :mod:`filegrid.gateway.s3.places`."""
+    :mod:`filegrid.gateway.s3.upload_folders`."""
     await need_bucket(call)
     target, names = call.target, Names(call)
     prefix, delimiter = target.get("prefix"), target.get("delimiter")

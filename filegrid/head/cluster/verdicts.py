@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from twisted.logger import Logger
 
-from filegrid.election.chronicle import Chronicle
+from filegrid.election.event_log import Chronicle
 from filegrid.election.events import Suspect
 from filegrid.election.opinion import FRESH_SECONDS, Opinion, Opinions
 from filegrid.election.quorum import Member

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element, fromstring
 
 from filegrid.gateway.callers import Callers
-from filegrid.gateway.s3.door import S3
+from filegrid.gateway.s3.router import S3
 from filegrid.http.messages import Request
 from filegrid.model import Role
 from filegrid.runtime import Bytes

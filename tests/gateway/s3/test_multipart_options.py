@@ -7,7 +7,7 @@ from base64 import b64encode
 from datetime import timedelta
 from hashlib import sha256
 
-from filegrid.gateway.s3 import completing
+from filegrid.gateway.s3 import complete_upload
 from tests.gateway.s3.sdk import SdkCase
 
 
@@ -23,7 +23,7 @@ def composite_sha256(*parts):
 class Multipart(SdkCase):
     def setUp(self):
         super().setUp()
-        self.patch(completing, "LEAST_PART_BYTES", 1)
+        self.patch(complete_upload, "LEAST_PART_BYTES", 1)
         self.store("source", b"0123456789")
 
     def create(self, **options):

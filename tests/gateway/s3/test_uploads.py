@@ -7,8 +7,8 @@ from hashlib import md5
 
 from filegrid.client import GridClient
 from filegrid.client.write.concat import Joint
-from filegrid.gateway import unfinished
-from filegrid.gateway.s3 import completing, lasting
+from filegrid.gateway import upload_expiry
+from filegrid.gateway.s3 import complete_upload, long_requests
 from filegrid.gateway.s3.parts import even_chunk_bytes
 from filegrid.model import DEFAULT_CHUNK_BYTES, UPLOADS
 from tests.gateway.s3.case import Got, S3Case
@@ -22,7 +22,7 @@ class Uploads(S3Case):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(completing, "LEAST_PART_BYTES", PART)  # so that the tests are short
+        self.patch(complete_upload, "LEAST_PART_BYTES", PART)  # so that the tests are short
 
     def begin_upload(self, key: str, **headers: str) -> str:
         got = self.ask("POST", f"/photos/{key}", [("uploads", "")], headers)
@@ -120,8 +120,8 @@ class Uploads(S3Case):
 
     def test_creation_is_bounded(self) -> None:
         """Creating an upload looks only at the oldest of the open ones."""
-        self.patch(unfinished, "EXPIRED_PER_UPLOAD", 2)
-        self.patch(unfinished, "KEEP_SECONDS", 30.0)
+        self.patch(upload_expiry, "EXPIRED_PER_UPLOAD", 2)
+        self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
         old = []
         for _ in range(4):
             old.append(self.begin_upload("old"))
@@ -133,7 +133,7 @@ class Uploads(S3Case):
 
     def test_slow(self) -> None:
         """What takes long is answered all the same, with blanks at first."""
-        self.patch(lasting, "PATIENCE_SECONDS", 0.0001)
+        self.patch(long_requests, "PATIENCE_SECONDS", 0.0001)
         upload = self.begin_upload("slow")
         etag = self.send_part("slow", upload, 1, b"data")
         got = self.complete("slow", upload, [(1, etag)])
@@ -210,8 +210,8 @@ class Uploads(S3Case):
 
     def test_forgotten(self) -> None:
         """An upload that is never completed is given back after its time."""
-        self.patch(unfinished, "KEEP_SECONDS", 30.0)
-        self.patch(unfinished, "LOOK_SECONDS", 5.0)
+        self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
+        self.patch(upload_expiry, "LOOK_SECONDS", 5.0)
         old = self.begin_upload("old")
         self.send_part("old", old, 1, b"1")
         self.grid.advance(31)

@@ -1,0 +1,137 @@
+"""What people see who have a link: a folder, a place for their files, or that it has ended.
+
+Plain markup, which needs no script but to send files. All that comes from the grid goes through
+:func:`_name` or :func:`_target`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncGenerator, Sequence
+from datetime import datetime, timezone
+from html import escape
+from urllib.parse import quote
+
+from filegrid.client import GridClient, Stat
+from filegrid.gateway.page.assets import POLICY
+from filegrid.model import UPLOADS
+
+HEADERS = [
+    ("Content-Type", "text/html; charset=utf-8"),
+    ("Content-Security-Policy", POLICY),
+    ("X-Content-Type-Options", "nosniff"),
+]
+
+_HEAD = """<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>{title}</title>
+<link rel="icon" href="/page/icon.svg">
+<link rel="stylesheet" href="/page/style.css">
+<link rel="stylesheet" href="/page/views.css">
+{more}</head>
+<body>
+<header id="top"><span id="brand"><img src="/page/icon.svg" alt="" width="22" height="22">FileGrid\
+</span></header>
+<main class="shared">
+"""
+_FOOT = "</main>\n</body>\n</html>\n"
+
+_DROP = """<h1>Send files to {name}</h1>
+<p>Nobody who has this link sees what is here, and nothing is replaced.</p>
+<p><label>Choose files, or drop them here <input id="sending" type="file" multiple></label></p>
+<p id="told" role="status"></p>
+<ul id="sent" class="rows"></ul>
+<noscript><p>This page needs JavaScript. Without it: <code>curl -T FILE ADDRESS</code>, the address
+with a slash at its end.</p></noscript>
+"""
+
+_ENDED = """<h1>This link leads nowhere any more</h1>
+<p>It has ended, or what it was for is gone. Ask whoever gave it to you for another.</p>
+"""
+
+_UNSEEN = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+"""What would move the text around it, or break its line."""
+
+_UNITS = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
+
+
+def ended() -> bytes:
+    return f"{_begin('Not here')}{_ENDED}{_FOOT}".encode()
+
+
+def drop(folder: str) -> bytes:
+    """Where to leave files.
+
+    :param folder: its name.
+    """
+    script = '<script type="module" src="/page/shared.js"></script>\n'
+    name = _name(folder or "this folder")
+    return f"{_begin(f'Send files to {folder}', script)}{_DROP.format(name=name)}{_FOOT}".encode()
+
+
+async def listing(
+    client: GridClient, path: str, top: str, names: Sequence[str]
+) -> AsyncGenerator[bytes, None]:
+    """What is in a folder, a page of it at a time.
+
+    :param top: the target at which the shared folder is, with a slash at its end.
+    :param names: of the folders from there on, the shared one first.
+    """
+    yield f"{_begin(names[-1])}<h1>{_crumbs(top, names)}</h1>\n".encode()
+    here = _target(top, names[1:])
+    page, after = await client.list_page(path)
+    if page:
+        archives = f'<a href="{here}?archive=zip">zip</a> or <a href="{here}?archive=tar">tar</a>'
+        yield f'<p>Download all as {archives}</p>\n<ul class="rows">\n'.encode()
+    else:
+        yield b'<p class="hint">Nothing is here.</p>\n'
+    foot = f"</ul>\n{_FOOT}" if page else _FOOT
+    while page:
+        yield "".join(_row(here, one) for one in page if one.name != UPLOADS).encode()
+        page, after = await client.list_page(path, after) if after is not None else ([], None)
+    yield foot.encode()
+
+
+def _begin(title: str, more: str = "") -> str:
+    return _HEAD.format(title=escape(_visible(title)), more=more)
+
+
+def _crumbs(top: str, names: Sequence[str]) -> str:
+    above = [
+        f'<a href="{_target(top, names[1 : depth + 1])}">{_name(name)}</a> / '
+        for depth, name in enumerate(names[:-1])
+    ]
+    return "".join(above) + _name(names[-1])
+
+
+def _row(here: str, entry: Stat) -> str:
+    slash = "/" if entry.is_folder else ""
+    link = f'<a href="{here}{quote(entry.name, safe="")}{slash}">{_name(entry.name)}{slash}</a>'
+    changed = datetime.fromtimestamp(entry.mtime, timezone.utc)
+    size = _size(entry.size) if entry.kind == "file" else entry.kind
+    when = f'<time datetime="{changed:%Y-%m-%dT%H:%M:%SZ}">{changed:%Y-%m-%d %H:%M} UTC</time>'
+    return f"<li>{link}<span>{size}</span>{when}</li>\n"
+
+
+def _target(top: str, names: Sequence[str]) -> str:
+    return top + "".join(f"{quote(name, safe='')}/" for name in names)
+
+
+def _visible(name: str) -> str:
+    return _UNSEEN.sub("\ufffd", name)
+
+
+def _name(name: str) -> str:
+    return f"<bdi>{escape(_visible(name))}</bdi>"
+
+
+def _size(count: float) -> str:
+    unit = 0
+    while count >= 1024 and unit < len(_UNITS) - 1:
+        count /= 1024
+        unit += 1
+    return f"{count:.1f} {_UNITS[unit]}" if unit and count < 10 else f"{count:.0f} {_UNITS[unit]}"

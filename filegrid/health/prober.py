@@ -1,0 +1,130 @@
+"""Probing the heads: one question at a time to each, a few times a second to the leader."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import partial
+from weakref import WeakKeyDictionary
+
+from filegrid.election.opinion import REPEAT_SECONDS
+from filegrid.election.quorum import Member
+from filegrid.errors import DeadlineExceeded, GridError
+from filegrid.health.judge import Answer
+from filegrid.model import Address, Role
+from filegrid.net.election_driver import incarnate
+from filegrid.net.known_heads import remember_heads, remembered_heads
+from filegrid.net.rpc.calls import Service
+from filegrid.net.rpc.dial import Dialler, Diallers
+from filegrid.net.rpc.link import Link
+from filegrid.net.tasks import Tasks
+from filegrid.protocol.wire import frame_pb2
+from filegrid.protocol.wire import health_pb2 as wire
+from filegrid.runtime import Runtime
+
+MAX_MISSES = 16
+"""Probes in a row that a link may lose before it is dropped: the way may be another one."""
+
+
+@dataclass(slots=True)
+class _Asked:
+    """What a head was asked last over one link.
+
+    :ivar waits: for its answer; :ivar misses: how many in a row did not come in time.
+    """
+
+    probe: wire.Probe | None = None
+    at: float = -math.inf
+    waits: bool = False
+    misses: int = 0
+
+
+class Probing:
+    """Keeps a link to every head and asks over it.
+
+    :param heard: told what a head answers.
+    :param revoked: told which list of revoked certificates the leading head has, on which link.
+    :param timeout_seconds: how long a head has for an answer.
+    """
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        heads: Iterable[Address],
+        *,
+        hello: Callable[[], frame_pb2.Hello],
+        service: Service,
+        heard: Callable[[Answer], None],
+        revoked: Callable[[Link, int], None],
+        timeout_seconds: float,
+    ) -> None:
+        self._runtime = runtime
+        self._clock = runtime.clock
+        self._heard = heard
+        self._revoked = revoked
+        self._timeout_seconds = timeout_seconds
+        self._tasks = Tasks("probing")
+        self._asked: WeakKeyDictionary[Link, _Asked] = WeakKeyDictionary()
+        dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=service)
+        self._diallers = Diallers(dialler, heads)
+        self._diallers.learn(remembered_heads(runtime))
+
+    def start(self) -> None:
+        self._diallers.start()
+
+    async def stop(self) -> None:
+        await self._diallers.stop()
+        await self._tasks.stop()
+
+    def turn(self, probe: wire.Probe, leader: Member | None) -> None:
+        """Say `probe` to the heads that can be reached and have answered what they were asked.
+
+        While the leader answers, those that only follow hear what is new, and are asked now and
+        then. Once it is late it matters whether they could do better.
+        """
+        now = self._clock.seconds()
+        links = [dialler.link for dialler in self._diallers if dialler.link is not None]
+        asked = {link: self._asked.setdefault(link, _Asked()) for link in links if link.alive}
+        leading = [link for link in asked if incarnate(link) == leader]
+        is_calm = bool(leading) and not asked[leading[0]].waits
+        for link, last in asked.items():
+            is_quiet = last.probe == probe and now - last.at < REPEAT_SECONDS
+            if last.waits or (is_calm and is_quiet and link not in leading):
+                continue
+            last.probe, last.at, last.waits = probe, now, True
+            self._tasks.begin(self._ask(link, probe, last))
+
+    async def _ask(self, link: Link, probe: wire.Probe, asked: _Asked) -> None:
+        try:
+            answer = await link.call(probe, wire.Probed, timeout_seconds=self._timeout_seconds)
+        except DeadlineExceeded as error:
+            asked.misses += 1
+            if asked.misses >= MAX_MISSES:
+                link.abort(error)
+        except GridError:
+            pass  # it does not answer: that is what this is about
+        else:
+            asked.misses = 0
+            self._heard(_answer(link, answer))
+            self._diallers.learn(map(Address.parse, answer.heads))
+            if answer.serves:
+                remember_heads(self._runtime, answer.heads)
+            if answer.HasField("revoked"):
+                self._revoked(link, answer.revoked)
+        finally:
+            asked.waits = False
+
+
+def _answer(link: Link, said: wire.Probed) -> Answer:
+    return Answer(
+        member=incarnate(link),
+        leader=Member(said.leader, said.incarnation) if said.leader else None,
+        epoch=said.epoch,
+        serves=said.serves,
+        last_index=said.last_index,
+        applied_index=said.applied_index,
+        disk_waits_seconds=said.disk_waits_ms / 1000,
+        voters=said.voters,
+        has_vote=not said.has_no_vote,
+    )

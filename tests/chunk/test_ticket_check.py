@@ -1,0 +1,105 @@
+"""The gate of a chunk server, and what it remembers."""
+
+from __future__ import annotations
+
+import errno
+import random
+from unittest import mock
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from filegrid.auth.tickets import Keys
+from filegrid.chunk import ticket_check as gate_module
+from filegrid.chunk.ticket_check import Gate
+from filegrid.errors import DiskFailed, IntegrityError, TicketRefused, UnsupportedVersion
+from filegrid.model import Identity, Role
+from filegrid.protocol.wire.values_pb2 import TicketKeys
+from filegrid.simulation.disk import SimulatedDisk
+from filegrid.storage.disk import read_file
+
+CHUNK = bytes(16)
+KEYS = Keys(period=5, newest=1, secrets=(bytes(32),))
+CLIENT = Identity("g", Role.CLIENT, "ann")
+
+
+class GateTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.now = 0.0
+        self.disk = SimulatedDisk(random.Random(1))
+        self.disk.make_folders("/d")
+        self.disk.create("/d/node").close()
+        self.gate = self.load()
+
+    def load(self) -> Gate:
+        gate = Gate(self.disk, "/d/tickets", lambda: self.now)
+        gate.load()
+        return gate
+
+    def is_open(self, gate: Gate, ticket: bytes = b"", peer: Identity = CLIENT) -> bool:
+        try:
+            gate.check_reader(peer, CHUNK, ticket)
+        except TicketRefused:
+            return False
+        return True
+
+    def close_gate(self) -> None:
+        self.assertTrue(self.gate.learn(KEYS.to_wire()))
+        self.gate.store()
+
+    def test_closed_until_told(self) -> None:
+        """It is open at first, and then what the leader said last, over any crash."""
+        self.assertTrue(self.is_open(self.gate))
+        self.assertFalse(self.gate.learn(TicketKeys()))
+        self.close_gate()
+        self.assertFalse(self.gate.learn(KEYS.to_wire()))
+        self.disk.crash()
+        gate = self.load()
+        self.assertFalse(self.is_open(gate))
+        self.assertTrue(self.is_open(gate, KEYS.maker("ann")(CHUNK)))
+        self.assertTrue(gate.learn(TicketKeys()))
+        self.assertTrue(self.is_open(gate))
+        gate.store()
+        self.disk.crash()
+        self.assertTrue(self.is_open(self.load()))
+
+    def test_nodes(self) -> None:
+        """Heads and chunk servers need no tickets; operators do, as all clients."""
+        self.close_gate()
+        roles = {role: self.is_open(self.gate, peer=Identity("g", role, "x")) for role in Role}
+        self.assertEqual({role for role in Role if roles[role]}, {Role.HEAD, Role.CHUNK})
+
+    def test_failed_store(self) -> None:
+        """It holds all the same, and the next word of the leader is stored again."""
+        self.disk.fail_next("datasync", errno.EIO)
+        self.assertTrue(self.gate.learn(KEYS.to_wire()))
+        self.assertRaises(DiskFailed, self.gate.store)
+        self.assertFalse(self.is_open(self.gate))
+        self.close_gate()
+        self.assertFalse(self.is_open(self.load()))
+
+    def test_damage(self) -> None:
+        """A damaged file is refused with what to do, whichever byte it is."""
+        self.close_gate()
+        for offset in range(len(read_file(self.disk, "/d/tickets"))):
+            self.disk.flip_bits("/d/tickets", offset)
+            refused = self.assertRaises(IntegrityError, self.load)
+            self.assertIn("move this file aside", str(refused))
+            self.disk.flip_bits("/d/tickets", offset)
+
+    def test_newer_version(self) -> None:
+        with mock.patch.object(gate_module, "_FORMAT_VERSION", 2):
+            self.close_gate()
+        self.assertIn("format 2", str(self.assertRaises(UnsupportedVersion, self.load)))
+
+    def test_told_once(self) -> None:
+        """Whoever tries all chunks does not fill the log."""
+        self.close_gate()
+        told: list[str] = []
+        self.patch(gate_module._log, "info", lambda *_, reason, **__: told.append(reason))
+        for _ in range(100):
+            self.is_open(self.gate)
+        self.is_open(self.gate, KEYS.maker("bob")(CHUNK))
+        self.assertEqual(told, ["a head's ticket is missing", "its ticket is for another client"])
+        self.now += gate_module.TOLD_SECONDS
+        self.is_open(self.gate)
+        self.assertEqual(len(told), 3)
