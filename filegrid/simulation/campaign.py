@@ -18,21 +18,21 @@ from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.volume import Condition
 from filegrid.errors import GridError
 from filegrid.head.service import Head
-from filegrid.simulation.actor import Actor
 from filegrid.simulation.checkers import CHECKERS, DRILLS
 from filegrid.simulation.checkers.checker import Checker
+from filegrid.simulation.clients.actor import Actor
+from filegrid.simulation.clients.attribute_client import Owner
+from filegrid.simulation.clients.policy_client import Steward
+from filegrid.simulation.clients.restricted_client import Guest
+from filegrid.simulation.clients.shared_files import Shared
+from filegrid.simulation.clients.shared_folders import Trees
+from filegrid.simulation.clients.workload import User
+from filegrid.simulation.faults.injector import Misfortune
+from filegrid.simulation.faults.operators import Operators
+from filegrid.simulation.faults.scenario import Scenario, draw_strikes
 from filegrid.simulation.grid import Stuck
-from filegrid.simulation.guest import Guest
-from filegrid.simulation.misfortune import Misfortune
-from filegrid.simulation.neighbours import Trees
-from filegrid.simulation.operators import Operators
-from filegrid.simulation.owner import Owner
 from filegrid.simulation.participants import Participants
-from filegrid.simulation.promises import Broken
-from filegrid.simulation.scenario import Scenario, draw_strikes
-from filegrid.simulation.shared import Shared
-from filegrid.simulation.steward import Steward
-from filegrid.simulation.workload import User
+from filegrid.simulation.violation import Broken
 from filegrid.simulation.world import HEALING, World
 
 PROBE_SECONDS = 5.0

@@ -32,11 +32,11 @@ from filegrid.health.service import HealthNode, open_health_node
 from filegrid.model import Address, Chunk, Identity, Peer, Role
 from filegrid.monitoring.tracer import Tracer
 from filegrid.runtime import Runtime
-from filegrid.simulation.clock import SimulatedClock
-from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.first_release import FIRST_RELEASE
-from filegrid.simulation.network import SimulatedNetwork
-from filegrid.simulation.process import (
+from filegrid.simulation.machine.clock import SimulatedClock
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.network import SimulatedNetwork
+from filegrid.simulation.machine.process import (
     WORK_SECONDS,
     ProcessClock,
     SimulatedThreads,

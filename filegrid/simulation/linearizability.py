@@ -15,7 +15,7 @@ from enum import Enum
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from filegrid.errors import GridError
-from filegrid.simulation.reference import Names, Tree
+from filegrid.simulation.clients.tree_model import Names, Tree
 
 UNKNOWN = math.inf
 """When an operation ended whose outcome nobody knows."""

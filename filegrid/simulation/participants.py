@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from filegrid.simulation.actor import Actor, Written
-from filegrid.simulation.damage import Damage
-from filegrid.simulation.fault_control import FaultControl
-from filegrid.simulation.neighbours import Trees
-from filegrid.simulation.operators import Operators
-from filegrid.simulation.shared import Shared
+from filegrid.simulation.clients.actor import Actor, Written
+from filegrid.simulation.clients.shared_files import Shared
+from filegrid.simulation.clients.shared_folders import Trees
+from filegrid.simulation.faults.control import FaultControl
+from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.faults.operators import Operators
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -19,10 +19,10 @@ from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
 from filegrid.model import Role
+from filegrid.simulation.faults.scenario import Scenario
 from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid
-from filegrid.simulation.promises import Broken
-from filegrid.simulation.scenario import Scenario
 from filegrid.simulation.trace import Trace
+from filegrid.simulation.violation import Broken
 
 CALM_SECONDS = 180.0
 """Within this after the storm everything is whole again, or it never will be."""

@@ -1,7 +1,7 @@
 """The file system of the machine, and what every user of a disk needs on top of the seam.
 
 :class:`RealDisk` is :class:`filegrid.runtime.Disk` over system calls;
-:mod:`filegrid.simulation.disk` is its twin.
+:mod:`filegrid.simulation.machine.disk` is its twin.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from filegrid.chunk import fence as fence_module
 from filegrid.chunk.fence import Fence
 from filegrid.errors import DiskFailed, IntegrityError, StaleEpoch, UnsupportedVersion
 from filegrid.model import Epoch
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file, replace_file
 
 

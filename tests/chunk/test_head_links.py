@@ -11,8 +11,8 @@ from twisted.trial import unittest
 from filegrid.chunk.head_links import FOLLOWER_SECONDS, MAX_CHANGES, _Telling
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import ChunkRef
-from filegrid.simulation.disk import SimulatedDisk
-from filegrid.simulation.process import SimulatedThreads
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.process import SimulatedThreads
 from tests.head.manual_threads import runtime_of
 
 

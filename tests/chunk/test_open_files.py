@@ -14,7 +14,7 @@ from filegrid.chunk.reader import ChunkReader
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.read.content import Content
 from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, Digest, SessionId, unique_id
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.grid.case import CHUNK, GridCase, content
 
 

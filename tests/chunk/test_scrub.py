@@ -23,9 +23,9 @@ from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import DiskFailed, GridError
 from filegrid.model import Chunk
 from filegrid.runtime import Runtime
-from filegrid.simulation.clock import SimulatedClock
-from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.grid import SimulatedGrid
+from filegrid.simulation.machine.clock import SimulatedClock
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk
 from tests.chunk.test_inventory import chunk
 

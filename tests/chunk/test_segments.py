@@ -30,7 +30,7 @@ from filegrid.errors import (
 from filegrid.hashing import ChunkHasher
 from filegrid.model import BLOCK_BYTES, Chunk, Digest
 from filegrid.runtime import Bytes, Disk
-from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
+from filegrid.simulation.machine.disk import SimulatedDisk, SimulatedFile
 from filegrid.storage.disk import RealDisk, RealFile
 from tests.chunk.contract import FOLDER, ORIGIN, StoreContract, chunk_id, content, put
 

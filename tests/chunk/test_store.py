@@ -18,7 +18,7 @@ from filegrid.errors import (
     InvalidRequest,
     NoSpace,
 )
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk
 from tests.chunk.contract import FOLDER, NONE_SMALL, ORIGIN, StoreContract, chunk_id, content, put
 

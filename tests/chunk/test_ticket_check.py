@@ -14,7 +14,7 @@ from filegrid.chunk.ticket_check import Gate
 from filegrid.errors import DiskFailed, IntegrityError, TicketRefused, UnsupportedVersion
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire.values_pb2 import TicketKeys
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file
 
 CHUNK = bytes(16)

@@ -20,9 +20,9 @@ from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.frame_pb2 import Call, Done
 from filegrid.protocol.wire.values_pb2 import Node
 from filegrid.runtime import Listener, Runtime
-from filegrid.simulation.disk import SimulatedDisk
-from filegrid.simulation.network import SimulatedNetwork
-from filegrid.simulation.process import SimulatedThreads
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.network import SimulatedNetwork
+from filegrid.simulation.machine.process import SimulatedThreads
 
 GRID_ID = "simulated"
 LEASE_SECONDS = 60

@@ -27,8 +27,8 @@ from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire.values_pb2 import Node
 from filegrid.runtime import Runtime
-from filegrid.simulation.disk import SimulatedDisk
-from filegrid.simulation.process import SimulatedThreads
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.process import SimulatedThreads
 from tests.client.fake_head import Answering, ScriptedHead, World
 from tests.net.pki_fixtures import GRID_ID, credentials, folder
 

@@ -24,8 +24,8 @@ from filegrid.model import Chunk, Role
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.head_pb2 import ManifestPage, Status
 from filegrid.protocol.wire.values_pb2 import Node
+from filegrid.simulation.disk_contents import stored_chunks
 from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid
-from filegrid.simulation.stored import stored_chunks
 
 T = TypeVar("T")
 

@@ -9,8 +9,8 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client.grid import GridClient
 from filegrid.model import Role
-from filegrid.simulation.connection import BYTES_PER_SECOND
-from filegrid.simulation.process import ProcessClock
+from filegrid.simulation.machine.connection import BYTES_PER_SECOND
+from filegrid.simulation.machine.process import ProcessClock
 from tests.grid.case import CHUNK, GridCase, T, content
 
 

@@ -405,7 +405,7 @@ class Collection(GridCase):
         """What a client uploaded that died is collected once its session has expired."""
         runtime, identity = self.grid.client_runtime("client-9")
         from filegrid.client.grid import GridClient
-        from filegrid.simulation.process import ProcessClock
+        from filegrid.simulation.machine.process import ProcessClock
 
         self.shorten_sessions(30)
         dying = GridClient(runtime, identity, [*self.grid.head_addresses])

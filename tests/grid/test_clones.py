@@ -9,7 +9,7 @@ from functools import wraps
 from filegrid.chunk.head_links import MAX_PAUSE_SECONDS
 from filegrid.chunk.service import open_chunk_server
 from filegrid.head.servers.roster import Roster
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.grid.case import GridCase
 
 

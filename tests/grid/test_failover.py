@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.client.grid import GridClient
 from filegrid.errors import Unavailable
 from filegrid.simulation.campaign import Campaign
+from filegrid.simulation.faults.scenario import Scenario
 from filegrid.simulation.grid import Machine
-from filegrid.simulation.scenario import Scenario
 from tests.grid.heads import HeadsCase
 
 MAX_PAUSE_SECONDS = 3.0

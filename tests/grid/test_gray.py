@@ -9,7 +9,7 @@ from typing import Any
 from filegrid.errors import Unavailable
 from filegrid.model import Address
 from filegrid.protocol.wire.head_pb2 import ServerStatus
-from filegrid.simulation.network import HostNetwork
+from filegrid.simulation.machine.network import HostNetwork
 from tests.grid.case import CHUNK, GridCase, content
 
 BAD = "chunk-2"

@@ -20,7 +20,7 @@ from filegrid.model import Address, Chunk, Role
 from filegrid.net.chunks.read import fetch_chunks
 from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire.chunk_pb2 import ChunkCopy
-from filegrid.simulation.disk import SimulatedFile
+from filegrid.simulation.machine.disk import SimulatedFile
 from tests.grid.case import CHUNK, GridCase, content
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from filegrid.errors import OutdatedDisk
 from filegrid.head.service import Head
 from filegrid.simulation.grid import Machine
-from filegrid.simulation.inode import Folder
+from filegrid.simulation.machine.inode import Folder
 from tests.grid.case import GridCase
 from tests.grid.heads import HeadsCase
 

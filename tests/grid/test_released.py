@@ -16,8 +16,8 @@ from filegrid.formats import STATE, STATE_OF_FIRST_LEVEL
 from filegrid.head.recovery.lineage import open_image
 from filegrid.levels import RELEASES, Level
 from filegrid.model import Role
-from filegrid.simulation.disk import SimulatedDisk
 from filegrid.simulation.grid import SimulatedGrid
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk
 from tests.released.make import FILES
 

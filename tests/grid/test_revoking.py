@@ -11,7 +11,7 @@ from filegrid.model import Identity, Role
 from filegrid.net.rpc.dial import dial
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.hello import hello_of
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.grid.case import CHUNK, GridCase, content
 
 SECONDS = 5.0

@@ -13,7 +13,7 @@ from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import chunk_pb2, election_pb2, head_pb2, replication_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.grid.case import GridCase
 
 

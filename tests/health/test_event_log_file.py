@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.errors import DiskFailed
 from filegrid.health.event_log_file import ChronicleFile
 from filegrid.protocol.wire.health_pb2 import Event, Evidence
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file, replace_file
 
 EVENTS = [

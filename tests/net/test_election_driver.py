@@ -32,7 +32,7 @@ from filegrid.net.election_driver import ROOM_SECONDS, Council, incarnate
 from filegrid.net.rpc.flow_control import Gate
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.ballot_file import BallotFile
 from tests.head.manual_threads import SteppedThreads, runtime_of
 

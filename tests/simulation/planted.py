@@ -81,8 +81,8 @@ from filegrid.protocol.wire.journal_pb2 import Command
 from filegrid.protocol.wire.values_pb2 import Publish
 from filegrid.runtime import Disk
 from filegrid.simulation import grid
-from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
-from filegrid.simulation.scenario import Scenario
+from filegrid.simulation.faults.scenario import Scenario
+from filegrid.simulation.machine.disk import SimulatedDisk, SimulatedFile
 from filegrid.storage import disk
 from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.data_folder import DataFolder

@@ -14,7 +14,13 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.simulation.campaign import Campaign
-from filegrid.simulation.scenario import FAULTS, Scenario, Strike, draw_strikes, strike_numbers
+from filegrid.simulation.faults.scenario import (
+    FAULTS,
+    Scenario,
+    Strike,
+    draw_strikes,
+    strike_numbers,
+)
 
 SHORT = Scenario(seconds=8.0, seconds_per_strike=2.0)
 """With as many strikes in a short time as they have in a long one."""
@@ -28,7 +34,7 @@ SEEDS_PER_TEST = 10
 
 _DIGESTS = """
 from filegrid.simulation.campaign import Campaign
-from filegrid.simulation.scenario import Scenario
+from filegrid.simulation.faults.scenario import Scenario
 print(*[Campaign(Scenario(seconds=15.0), seed).run().digest for seed in {seeds}])
 """
 

@@ -7,13 +7,13 @@ from unittest import mock
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.simulation.actor import Written
 from filegrid.simulation.campaign import PROBE_SECONDS, Campaign
 from filegrid.simulation.checkers.log_order import LogOrder
-from filegrid.simulation.checkers.surplus import READ_BACK_SECONDS, ReadBack
-from filegrid.simulation.promises import Broken
-from filegrid.simulation.scenario import Scenario
-from filegrid.simulation.stored import named_chunks, where_stored
+from filegrid.simulation.checkers.safe_pruning import READ_BACK_SECONDS, ReadBack
+from filegrid.simulation.clients.actor import Written
+from filegrid.simulation.disk_contents import named_chunks, where_stored
+from filegrid.simulation.faults.scenario import Scenario
+from filegrid.simulation.violation import Broken
 
 
 class Surplus(SynchronousTestCase):

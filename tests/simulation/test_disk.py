@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.simulation.disk import SimulatedDisk, SimulatedFile
-from filegrid.simulation.inode import PAGE_BYTES, SECTOR_BYTES
+from filegrid.simulation.machine.disk import SimulatedDisk, SimulatedFile
+from filegrid.simulation.machine.inode import PAGE_BYTES, SECTOR_BYTES
 from filegrid.storage.disk import read_file, replace_file
 
 

@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.model import Address, Identity, Role
 from filegrid.net.transport.socket_tls import MAX_RESEND_SECONDS
-from filegrid.simulation.clock import SimulatedClock
-from filegrid.simulation.network import SimulatedNetwork
+from filegrid.simulation.machine.clock import SimulatedClock
+from filegrid.simulation.machine.network import SimulatedNetwork
 
 
 class Ear(Protocol):

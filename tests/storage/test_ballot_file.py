@@ -13,7 +13,7 @@ from twisted.trial import unittest
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import DiskFailed, IntegrityError, UnsupportedVersion
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.disk import read_file
 

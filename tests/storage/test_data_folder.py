@@ -20,7 +20,7 @@ from filegrid.errors import (
     WrongGrid,
 )
 from filegrid.model import Identity, Role
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import read_file, replace_file
 

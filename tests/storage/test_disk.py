@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import DiskFailed, NoSpace, NoSuchChunk
 from filegrid.runtime import Disk
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk, grid_errors, read_file, replace_file, try_to_write
 
 

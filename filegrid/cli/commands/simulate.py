@@ -21,7 +21,7 @@ from filegrid.cli.common.output import note, print_json
 
 if TYPE_CHECKING:
     from filegrid.simulation.campaign import Result
-    from filegrid.simulation.scenario import Scenario
+    from filegrid.simulation.faults.scenario import Scenario
 
 BROKEN = 1
 """The exit code where a promise was broken."""
@@ -53,7 +53,7 @@ class Seeds(click.ParamType):  # type: ignore[type-arg]  # generic only since cl
 def fault_names(
     ctx: click.Context, param: click.Parameter, value: str | None
 ) -> tuple[str, ...] | None:
-    from filegrid.simulation.scenario import FAULTS
+    from filegrid.simulation.faults.scenario import FAULTS
 
     if value is None:
         return None
@@ -122,7 +122,7 @@ def simulate(
     splits, clocks differ; then everything is mended, and must heal. Ends with 1, and with the line
     that repeats it, at the first promise that is broken.
     """
-    from filegrid.simulation.scenario import FAULTS, Scenario
+    from filegrid.simulation.faults.scenario import FAULTS, Scenario
 
     given = [f"--{name.replace('_', '-')}" for name in sizes if _is_given(ctx, name)]
     if varied and given:
@@ -189,7 +189,7 @@ def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int
 
     :returns: the numbers of the faults, or None if the run needs all that its seed draws.
     """
-    from filegrid.simulation.scenario import strike_numbers
+    from filegrid.simulation.faults.scenario import strike_numbers
     from filegrid.simulation.shrinking import shrink
 
     best = strike_numbers(scenario, broken.seed)

@@ -2,30 +2,30 @@
 
 from __future__ import annotations
 
-from filegrid.simulation.checkers.acknowledged import Acknowledged
-from filegrid.simulation.checkers.alike import Alike
-from filegrid.simulation.checkers.apart import Apart
-from filegrid.simulation.checkers.bounded import Bounded
-from filegrid.simulation.checkers.enduring import Enduring
-from filegrid.simulation.checkers.epochs import Epochs
-from filegrid.simulation.checkers.guarded import Guarded
-from filegrid.simulation.checkers.heard import Heard
-from filegrid.simulation.checkers.kept import Kept
-from filegrid.simulation.checkers.leaders import OneLeader
-from filegrid.simulation.checkers.led import Led
+from filegrid.simulation.checkers.access_control import Guarded
+from filegrid.simulation.checkers.acknowledged_writes import Acknowledged
+from filegrid.simulation.checkers.change_feed import Told
+from filegrid.simulation.checkers.full_redundancy import Redundant
+from filegrid.simulation.checkers.isolated_leader import Heard
+from filegrid.simulation.checkers.leader_liveness import Led
 from filegrid.simulation.checkers.linearizable import Linearizable
 from filegrid.simulation.checkers.log_order import LogOrder
-from filegrid.simulation.checkers.prompt import Prompt
-from filegrid.simulation.checkers.quiet import Quiet
-from filegrid.simulation.checkers.redundant import Redundant
+from filegrid.simulation.checkers.membership_steps import OneByOne
+from filegrid.simulation.checkers.monotonic_epochs import Epochs
+from filegrid.simulation.checkers.no_needless_repair import Thrift
+from filegrid.simulation.checkers.partial_partition import Apart
+from filegrid.simulation.checkers.power_loss import Resumed
+from filegrid.simulation.checkers.replica_durability import Kept
+from filegrid.simulation.checkers.resource_exhaustion import Enduring
+from filegrid.simulation.checkers.resource_leaks import Bounded
 from filegrid.simulation.checkers.restorable import Restorable
-from filegrid.simulation.checkers.resumed import Resumed
-from filegrid.simulation.checkers.surplus import ReadBack
-from filegrid.simulation.checkers.thrift import Thrift
-from filegrid.simulation.checkers.ticketed import Ticketed
-from filegrid.simulation.checkers.told import Told
-from filegrid.simulation.checkers.undisturbed import Undisturbed
-from filegrid.simulation.checkers.voters import OneByOne
+from filegrid.simulation.checkers.safe_pruning import ReadBack
+from filegrid.simulation.checkers.single_leader import OneLeader
+from filegrid.simulation.checkers.stable_leadership import Undisturbed
+from filegrid.simulation.checkers.stalled_server import Prompt
+from filegrid.simulation.checkers.state_agreement import Alike
+from filegrid.simulation.checkers.ticket_enforcement import Ticketed
+from filegrid.simulation.checkers.unhandled_errors import Quiet
 
 CHECKERS = (
     *(OneLeader, Led, OneByOne, Epochs, Enduring, Kept, ReadBack, Quiet, Acknowledged, Guarded),

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar
 
-from filegrid.simulation.promises import Broken
+from filegrid.simulation.violation import Broken
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

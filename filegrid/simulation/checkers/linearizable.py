@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import TypeVar
 
 from filegrid.simulation.checkers.checker import Checker
+from filegrid.simulation.clients.shared_files import parts
 from filegrid.simulation.linearizability import (
     EMPTY_TREE,
     Kind,
@@ -13,8 +14,7 @@ from filegrid.simulation.linearizability import (
     TooLong,
     is_linearizable,
 )
-from filegrid.simulation.promises import BYTES_PROMISE, Broken
-from filegrid.simulation.shared import parts
+from filegrid.simulation.violation import BYTES_PROMISE, Broken
 
 S = TypeVar("S")
 

@@ -10,7 +10,7 @@ from filegrid.head.recovery.lineage import STATE, Birth, begin_lineage, open_ima
 from filegrid.head.recovery.survivor import catch_up
 from filegrid.head.state.namespace import Namespace
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file
 
 if TYPE_CHECKING:

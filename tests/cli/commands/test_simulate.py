@@ -14,7 +14,7 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.cli.app import cli
 from filegrid.cli.commands import simulate
 from filegrid.simulation import campaign, world
-from filegrid.simulation.scenario import Scenario
+from filegrid.simulation.faults.scenario import Scenario
 
 
 class Simulate(SynchronousTestCase):

@@ -27,9 +27,9 @@ from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.head_pb2 import Replica
 from filegrid.runtime import Runtime
-from filegrid.simulation.disk import SimulatedDisk
-from filegrid.simulation.network import SimulatedNetwork
-from filegrid.simulation.process import SimulatedThreads
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.network import SimulatedNetwork
+from filegrid.simulation.machine.process import SimulatedThreads
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ from filegrid.levels import LATEST
 from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, digest_of, digest_over
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.entries import Driver, publication
 
 

@@ -30,7 +30,7 @@ from filegrid.head.state.view import View
 from filegrid.model import Epoch
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.manual_threads import SteppedThreads, runtime_of
 
 

@@ -26,7 +26,7 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.levels import LATEST, Level
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.replication_pb2 import Appended, AppendEntries
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.manual_threads import SteppedThreads, runtime_of
 
 A, B, C = (Member(name, b"1") for name in ("head-1", "head-2", "head-3"))

@@ -19,7 +19,7 @@ from filegrid.formats import LOG
 from filegrid.head.log.entry import Logged
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.protocol.wire import journal_pb2 as journal
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file
 
 FOLDER = "/node/log"

@@ -26,8 +26,8 @@ from filegrid.net.rpc.link import Link
 from filegrid.protocol.connection import Written
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.replication_pb2 import Appended, AppendEntries
-from filegrid.simulation.disk import SimulatedDisk
-from filegrid.simulation.process import SimulatedThreads
+from filegrid.simulation.machine.disk import SimulatedDisk
+from filegrid.simulation.machine.process import SimulatedThreads
 from tests.head.manual_threads import runtime_of
 
 A, B, C, D, E = (Member(f"head-{number}", b"1") for number in range(1, 6))

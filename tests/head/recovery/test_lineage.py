@@ -11,7 +11,7 @@ from filegrid.errors import NoSpace
 from filegrid.head.recovery.lineage import Birth, begin_lineage
 from filegrid.head.state.schema import open_schema
 from filegrid.protocol.wire.access_pb2 import Revocation
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 
 
 class Beginning(SynchronousTestCase):

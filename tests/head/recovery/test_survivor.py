@@ -17,7 +17,7 @@ from filegrid.levels import LATEST
 from filegrid.model import digest_of, digest_over
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import ChunkRef
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.entries import Driver, publication
 
 ENTRIES = 10

@@ -15,7 +15,7 @@ from filegrid.head.log.corruption import damage_of, explained, reason_of
 from filegrid.head.log.state_transfer import finish
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
-from filegrid.simulation.disk import SimulatedDisk
+from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.data_folder import DataFolder
 from tests.head.entries import Driver
 

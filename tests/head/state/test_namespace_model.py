@@ -34,7 +34,7 @@ from filegrid.model import (
 )
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from filegrid.simulation.reference import Names, Tree
+from filegrid.simulation.clients.tree_model import Names, Tree
 from tests.head.entries import CHUNK_BYTES, TRASH_MS, Driver, publication
 
 BLOCKS = CHUNK_BYTES // BLOCK_BYTES

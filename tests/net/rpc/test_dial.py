@@ -13,7 +13,7 @@ from filegrid.net.rpc import dial
 from filegrid.net.rpc import link as net_link
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import Plane
-from filegrid.simulation.network import HostNetwork
+from filegrid.simulation.machine.network import HostNetwork
 from tests.grid.case import GridCase
 
 AT_ONCE = dial.KEPT_PER_PEER + 5

@@ -33,7 +33,7 @@ from filegrid.protocol.frames import FrameDecoder, Plane
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import chunk_pb2, head_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done, Frame
-from filegrid.simulation.network import SimulatedNetwork
+from filegrid.simulation.machine.network import SimulatedNetwork
 
 CLIENT = Identity("g", Role.CLIENT, "me")
 HEAD = Identity("g", Role.HEAD, "head-1")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from filegrid.model import ChunkId
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.stored import named_chunks, where_stored
+from filegrid.simulation.disk_contents import named_chunks, where_stored
 
 if TYPE_CHECKING:
     from filegrid.simulation.participants import Participants

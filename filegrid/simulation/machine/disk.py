@@ -16,7 +16,15 @@ from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 
 from filegrid.runtime import Bytes
-from filegrid.simulation.inode import Content, Database, Folder, Naming, Node, forked, image_of
+from filegrid.simulation.machine.inode import (
+    Content,
+    Database,
+    Folder,
+    Naming,
+    Node,
+    forked,
+    image_of,
+)
 
 UNMOUNTED = "/unmounted"
 

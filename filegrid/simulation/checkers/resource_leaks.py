@@ -10,7 +10,7 @@ from filegrid.net.rpc.dial import IDLE_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 if TYPE_CHECKING:
-    from filegrid.simulation.disk import SimulatedDisk
+    from filegrid.simulation.machine.disk import SimulatedDisk
     from filegrid.simulation.participants import Participants
     from filegrid.simulation.world import World
 

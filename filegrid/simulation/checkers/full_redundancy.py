@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.stored import named_chunks, where_stored
+from filegrid.simulation.disk_contents import named_chunks, where_stored
 
 
 class Redundant(Checker):

@@ -11,8 +11,8 @@ from filegrid.chunk.volume import Condition
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import ChunkId
-from filegrid.simulation.disk import UNMOUNTED
 from filegrid.simulation.grid import Machine, SimulatedGrid
+from filegrid.simulation.machine.disk import UNMOUNTED
 
 T = TypeVar("T")
 

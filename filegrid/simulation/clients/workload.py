@@ -7,11 +7,11 @@ there.
 from __future__ import annotations
 
 from filegrid.errors import NoSuchPath
-from filegrid.simulation.actor import Act
-from filegrid.simulation.edits import Edit, edit, edited
-from filegrid.simulation.neighbours import Trees
-from filegrid.simulation.promises import BYTES_PROMISE, ERRORS_PROMISE, KEPT_PROMISE, Broken
-from filegrid.simulation.shared import Shared, Sharer
+from filegrid.simulation.clients.actor import Act
+from filegrid.simulation.clients.edits import Edit, edit, edited
+from filegrid.simulation.clients.shared_files import Shared, Sharer
+from filegrid.simulation.clients.shared_folders import Trees
+from filegrid.simulation.violation import BYTES_PROMISE, ERRORS_PROMISE, KEPT_PROMISE, Broken
 from filegrid.simulation.world import World
 
 MAX_FILES = 30

@@ -16,8 +16,8 @@ from filegrid.client.grid import GridClient
 from filegrid.errors import GridError
 from filegrid.model import Role
 from filegrid.protocol.wire import head_pb2
+from filegrid.simulation.faults.scenario import Strike, pick
 from filegrid.simulation.grid import Machine, SimulatedGrid
-from filegrid.simulation.scenario import Strike, pick
 from filegrid.simulation.world import World
 
 NAME = "operator"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from filegrid.client.stat import Trashed
-from filegrid.simulation.promises import POLICY_PROMISE, Broken
+from filegrid.simulation.violation import POLICY_PROMISE, Broken
 
 
 @dataclass(slots=True, kw_only=True)

@@ -11,7 +11,7 @@ from filegrid.client.grid import GridClient
 from filegrid.errors import ContentCollected, NotPermitted
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.promises import RIGHTS_PROMISE
+from filegrid.simulation.violation import RIGHTS_PROMISE
 
 MAX_FILES = 20
 """That are asked for; each takes a moment."""

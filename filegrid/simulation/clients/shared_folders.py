@@ -22,10 +22,10 @@ from filegrid.errors import (
     OutcomeUnknown,
 )
 from filegrid.levels import Level
-from filegrid.simulation.actor import NOT_DONE, Actor
+from filegrid.simulation.clients.actor import NOT_DONE, Actor
+from filegrid.simulation.clients.tree_model import Names
 from filegrid.simulation.linearizability import UNKNOWN, Call
-from filegrid.simulation.promises import ERRORS_PROMISE, Broken
-from filegrid.simulation.reference import Names
+from filegrid.simulation.violation import ERRORS_PROMISE, Broken
 from filegrid.simulation.world import World
 
 MAX_CALLS = 40

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.promises import KEPT_PROMISE
+from filegrid.simulation.violation import KEPT_PROMISE
 
 
 class Acknowledged(Checker):

@@ -17,9 +17,9 @@ from twisted.internet.defer import Deferred
 from filegrid.client.grid import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.model import Right
-from filegrid.simulation.actor import Act, Actor
-from filegrid.simulation.promises import BYTES_PROMISE, KEPT_PROMISE, RIGHTS_PROMISE, Broken
-from filegrid.simulation.workload import User
+from filegrid.simulation.clients.actor import Act, Actor
+from filegrid.simulation.clients.workload import User
+from filegrid.simulation.violation import BYTES_PROMISE, KEPT_PROMISE, RIGHTS_PROMISE, Broken
 from filegrid.simulation.world import World
 
 T = TypeVar("T")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from filegrid.errors import GridError, UnsupportedVersion
+from filegrid.simulation.faults.scenario import Strike, pick
 from filegrid.simulation.grid import Machine
-from filegrid.simulation.scenario import Strike, pick
 from filegrid.simulation.world import World
 
 MAX_CHUNK_SERVERS_DOWN = 2

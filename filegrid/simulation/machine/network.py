@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Address, Identity
 from filegrid.runtime import Listener
-from filegrid.simulation.connection import RESEND_SECONDS, End, Host, Weather
+from filegrid.simulation.machine.connection import RESEND_SECONDS, End, Host, Weather
 
 FIRST_RESEND_SECONDS = 1.0
 """As :data:`.connection.RESEND_SECONDS` for the very first packet, of whose way nothing is known

@@ -11,8 +11,8 @@ from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
 from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import Node, SetAttributes
-from filegrid.simulation.actor import NOT_DONE, Act, Actor
-from filegrid.simulation.promises import ERRORS_PROMISE, KEPT_PROMISE, Broken
+from filegrid.simulation.clients.actor import NOT_DONE, Act, Actor
+from filegrid.simulation.violation import ERRORS_PROMISE, KEPT_PROMISE, Broken
 from filegrid.simulation.world import World
 
 MAX_FILES = 3

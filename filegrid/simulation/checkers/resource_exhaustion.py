@@ -9,7 +9,7 @@ from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.volume import Condition
 from filegrid.errors import NoSpace
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.inode import PAGE_BYTES
+from filegrid.simulation.machine.inode import PAGE_BYTES
 
 
 class Enduring(Checker):

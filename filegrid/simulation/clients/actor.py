@@ -17,7 +17,7 @@ from filegrid.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from filegrid.simulation.promises import ERRORS_PROMISE, SERVED_PROMISE, Broken
+from filegrid.simulation.violation import ERRORS_PROMISE, SERVED_PROMISE, Broken
 from filegrid.simulation.world import World
 
 T = TypeVar("T")

@@ -14,17 +14,17 @@ from filegrid.head import disk_space
 from filegrid.head.log.rollback import Facts
 from filegrid.head.service import Head
 from filegrid.model import Chunk, ChunkId
-from filegrid.simulation.disk import LITTLE_BYTES
-from filegrid.simulation.fault_control import FaultControl
-from filegrid.simulation.grid import Machine, SimulatedGrid
-from filegrid.simulation.inode import Folder
-from filegrid.simulation.scenario import Strike, pick
-from filegrid.simulation.stored import (
+from filegrid.simulation.disk_contents import (
     asked_of_leader,
     named_chunks,
     stored_chunks,
     where_stored,
 )
+from filegrid.simulation.faults.control import FaultControl
+from filegrid.simulation.faults.scenario import Strike, pick
+from filegrid.simulation.grid import Machine, SimulatedGrid
+from filegrid.simulation.machine.disk import LITTLE_BYTES
+from filegrid.simulation.machine.inode import Folder
 from filegrid.simulation.world import World
 from filegrid.storage.data_folder import NODE_FILE
 

@@ -19,7 +19,7 @@ from zope.interface import implementer
 
 from filegrid.monitoring.work import measured
 from filegrid.runtime import Threads
-from filegrid.simulation.clock import SimulatedClock, Timer
+from filegrid.simulation.machine.clock import SimulatedClock, Timer
 
 T = TypeVar("T")
 

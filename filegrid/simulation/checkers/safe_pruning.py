@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from filegrid.chunk.service import ChunkServer
 from filegrid.errors import DiskFailed
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.stored import named_chunks, where_stored
+from filegrid.simulation.disk_contents import named_chunks, where_stored
 
 if TYPE_CHECKING:
     from filegrid.model import Chunk, ChunkId

@@ -11,13 +11,13 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from filegrid.simulation.connection import BYTES_PER_SECOND
-from filegrid.simulation.damage import Damage
-from filegrid.simulation.fault_control import FaultControl
+from filegrid.simulation.faults.control import FaultControl
+from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.faults.operators import NAME as OPERATOR_NAME
+from filegrid.simulation.faults.operators import Operators
+from filegrid.simulation.faults.scenario import Strike, pick
 from filegrid.simulation.grid import Machine, SimulatedGrid
-from filegrid.simulation.operators import NAME as OPERATOR_NAME
-from filegrid.simulation.operators import Operators
-from filegrid.simulation.scenario import Strike, pick
+from filegrid.simulation.machine.connection import BYTES_PER_SECOND
 from filegrid.simulation.world import LATENCY_SECONDS, World
 
 JITTER_SECONDS = 0.01

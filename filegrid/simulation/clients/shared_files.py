@@ -13,10 +13,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from filegrid.errors import AlreadyExists, ContentCollected, NoSuchPath, VersionConflict
-from filegrid.simulation.edits import Edit, edit
+from filegrid.simulation.clients.edits import Edit, edit
+from filegrid.simulation.clients.shared_folders import Neighbour, Trees
 from filegrid.simulation.linearizability import UNKNOWN, Kind, Operation
-from filegrid.simulation.neighbours import Neighbour, Trees
-from filegrid.simulation.promises import Broken
+from filegrid.simulation.violation import Broken
 from filegrid.simulation.world import World
 
 SHARED_FILES = 3

@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
 
-from filegrid.simulation.room import room
+from filegrid.simulation.machine.temp_folder import room
 from filegrid.storage.disk import copy_without
 
 SECTOR_BYTES = 512

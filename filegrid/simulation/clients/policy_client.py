@@ -14,10 +14,10 @@ from twisted.internet.defer import Deferred
 from filegrid.client.grid import GridClient
 from filegrid.client.stat import FolderPolicy, Trashed
 from filegrid.errors import AlreadyExists, GridError, NoSpace, NoSuchPath
-from filegrid.simulation.actor import Act, Actor
-from filegrid.simulation.damage import Damage
-from filegrid.simulation.governed import Governed, Thrown
-from filegrid.simulation.promises import (
+from filegrid.simulation.clients.actor import Act, Actor
+from filegrid.simulation.clients.policy_model import Governed, Thrown
+from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.violation import (
     BYTES_PROMISE,
     ERRORS_PROMISE,
     KEPT_PROMISE,

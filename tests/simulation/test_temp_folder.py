@@ -8,8 +8,8 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.simulation import room as rooms
-from filegrid.simulation.room import room
+from filegrid.simulation.machine import temp_folder as rooms
+from filegrid.simulation.machine.temp_folder import room
 
 
 class Room(SynchronousTestCase):

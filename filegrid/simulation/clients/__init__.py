@@ -1,0 +1,1 @@
+"""Workloads: simulated clients that remember what the grid acknowledged."""

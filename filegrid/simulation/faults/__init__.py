@@ -1,0 +1,1 @@
+"""Fault schedules, and the injectors that carry them out."""

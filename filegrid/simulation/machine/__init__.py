@@ -1,0 +1,1 @@
+"""The simulated clock, threads, network and disks."""
