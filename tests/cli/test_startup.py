@@ -19,7 +19,7 @@ from filegrid.protocol.frames import MAX_CONTROL_BYTES
 from filegrid.protocol.wire.frame_pb2 import Call, Reply
 from filegrid.protocol.wire.head_pb2 import List, Listing
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, ErrorCode, Node
-from tests.functional.test_question import HeadCase
+from tests.functional.test_quick_rpc import HeadCase
 
 LS = """
 import sys, ssl

@@ -10,7 +10,7 @@ from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.head.service import Head
 from filegrid.model import Role
 from filegrid.simulation.grid import Machine
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 CHANGE_SECONDS = 20.0
 

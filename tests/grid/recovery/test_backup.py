@@ -18,7 +18,7 @@ from filegrid.model import Role
 from filegrid.protocol.wire import backup_pb2
 from filegrid.storage.backup_file import HEADER_BYTES, verify
 from tests.grid.case import CHUNK, content
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 
 class BackingUp(HeadsCase):

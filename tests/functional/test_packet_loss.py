@@ -59,7 +59,7 @@ class Vanished(RealGrid):
         private = ["unshare", "--map-root-user", "--net"]
         if subprocess.run([*private, "true"], capture_output=True).returncode:
             raise SkipTest("no network namespaces here")
-        program = f"from tests.functional.test_silence import main; main({str(self.home)!r})"
+        program = f"from tests.functional.test_packet_loss import main; main({str(self.home)!r})"
         done = subprocess.run(
             [*private, sys.executable, "-c", program],
             env={**self.environment, "PYTHONPATH": str(Path(__file__).parents[2])},

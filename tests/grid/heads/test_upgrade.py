@@ -19,7 +19,7 @@ from filegrid.model import Identity, Role
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import frame_pb2
 from filegrid.simulation.grid import Machine
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 
 class Upgrading(HeadsCase):

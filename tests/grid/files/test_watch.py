@@ -9,8 +9,8 @@ from filegrid.head.api import watches
 from filegrid.head.state import audit_log
 from filegrid.protocol.wire.history_pb2 import GetHistory, History
 from tests.grid.case import GridCase
-from tests.grid.heads import HeadsCase
-from tests.grid.test_rights import RightsCase
+from tests.grid.multi_head_case import HeadsCase
+from tests.grid.security.test_permissions import RightsCase
 
 
 def told(changes: list[Change]) -> list[tuple[str, str]]:

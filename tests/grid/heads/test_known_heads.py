@@ -9,7 +9,7 @@ from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import InvalidRequest
 from filegrid.model import Role
 from tests.grid.case import CHUNK, content
-from tests.grid.test_restore import RestoreCase
+from tests.grid.recovery.test_restore import RestoreCase
 
 
 class GrownGrid(RestoreCase):

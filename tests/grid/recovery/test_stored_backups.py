@@ -21,7 +21,7 @@ from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 from tests.grid.case import CHUNK, content
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 INTERVAL = 12
 

@@ -7,7 +7,7 @@ from filegrid.head.service import Head
 from filegrid.simulation.grid import Machine
 from filegrid.simulation.machine.inode import Folder
 from tests.grid.case import GridCase
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 LEASE_SECONDS = 1.0
 

@@ -11,7 +11,7 @@ from filegrid.election.preference import CALM_SECONDS
 from filegrid.errors import Unavailable
 from filegrid.head.cluster.followers import HAND_OVER_SECONDS
 from filegrid.simulation.grid import Machine
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 MAX_PAUSE_SECONDS = 0.3
 

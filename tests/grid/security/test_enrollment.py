@@ -24,7 +24,7 @@ from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire.joining_pb2 import Enrolled, Renew, Renewed
 from filegrid.runtime import Runtime
 from filegrid.service.node import Node
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 HOUR = 3600.0
 

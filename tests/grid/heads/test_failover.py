@@ -11,7 +11,7 @@ from filegrid.errors import Unavailable
 from filegrid.simulation.campaign import Campaign
 from filegrid.simulation.faults.scenario import Scenario
 from filegrid.simulation.grid import Machine
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 MAX_PAUSE_SECONDS = 3.0
 

@@ -20,7 +20,7 @@ from filegrid.model import UPLOADS, Role
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from filegrid.protocol.wire.values_pb2 import Attributes
 from tests.grid.case import CHUNK, GridCase, content
-from tests.grid.test_gateway import whole
+from tests.grid.gateway.test_files import whole
 
 PAGE = [("accept", "text/html,*/*")]
 

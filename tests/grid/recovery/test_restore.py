@@ -28,7 +28,7 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.simulation.grid import Machine
 from filegrid.storage.backup_file import HEADER_BYTES, verify
 from tests.grid.case import CHUNK, content
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 
 class RestoreCase(HeadsCase):

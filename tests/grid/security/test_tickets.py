@@ -24,7 +24,7 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2
 from filegrid.protocol.wire.head_pb2 import PlacedChunk
 from tests.grid.case import CHUNK, content
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 PERIOD = 4
 SMALL = 1000

@@ -9,7 +9,7 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.service import ChunkServer
 from filegrid.head.servers import inventories
 from filegrid.model import Chunk
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 
 class Handover(HeadsCase):

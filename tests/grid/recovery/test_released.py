@@ -21,7 +21,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk
 from tests.released.make import FILES
 
-RELEASED = Path(__file__).parents[1] / "released"
+RELEASED = Path(__file__).parents[2] / "released"
 
 CHUNK_BYTES = 2 * 1024 * 1024
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from filegrid.head.servers.connectivity import HOLD_SECONDS, MAX_HOLD_SECONDS
 from filegrid.simulation.grid import Machine
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 MAX_SECONDS = 8.0
 """Until a server counts as silent, it has been so for a while, and all have been asked."""

@@ -23,7 +23,7 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.protocol.wire.replication_pb2 import HandOver
 from filegrid.simulation.grid import Machine
 from tests.grid.case import CHUNK, content
-from tests.grid.heads import HeadsCase
+from tests.grid.multi_head_case import HeadsCase
 
 
 class MajorityLost(HeadsCase):
