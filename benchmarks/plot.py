@@ -22,7 +22,8 @@ ROW_HEIGHT, HEADING_HEIGHT, MARGIN = 22, 34, 10
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """A figure that was measured several times, as :func:`filegrid.monitoring.statistics.spread` tells it.
+    """A figure that was measured several times, as :func:`filegrid.monitoring.statistics.spread`
+    tells it.
 
     :ivar path: where it stands in the document, its own name last or first.
     """

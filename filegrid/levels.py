@@ -13,7 +13,8 @@ To add a command, or a field to one that is there:
    the ledger refuses the command as long as the log's level is too low, and heads that apply
    entries leave out fields above it, as a client may send them to a leader that does not know them.
 3. Where there is something else to do meanwhile, ask first: ``log.level >= Level.IT`` at the leader
-   (:class:`filegrid.head.log.head_log.HeadLog`), ``registers.now.level`` where commands are applied.
+   (:class:`filegrid.head.log.head_log.HeadLog`), ``registers.now.level`` where commands are
+   applied.
 4. An old field never gets a new meaning, nor an enum of the log a new value: add a field.
 5. What has to be kept goes into a table of its own: `_LATER_TABLES` in
    :mod:`filegrid.head.state.schema`.

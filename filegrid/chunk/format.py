@@ -3,7 +3,8 @@
 ====================  ==================  ====================================================
 offset                bytes               what
 ====================  ==================  ====================================================
-0                     8192                a page (:mod:`filegrid.storage.header`) of ``FGchunk`` and a line
+0                     8192                a page (:mod:`filegrid.storage.header`) of ``FGchunk`` and
+a line
                                           feed, with ``filegrid.wire.ChunkHeader``
 8192                  length of chunk     the chunk's bytes
 after them, aligned   32 for each block   the digests of its 64 KiB blocks

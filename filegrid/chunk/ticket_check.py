@@ -1,9 +1,9 @@
 """The gate: lets clients read and write chunks here, where the grid has grants only with a ticket.
 
-:mod:`filegrid.auth.tickets` says what tickets are. What they are checked with comes with the heartbeats
-of the leading head, and is kept in a file, so that a server that starts where no head is there
-opens to nobody: a page (:mod:`filegrid.storage.header`) of ``FGticket`` with ``TicketKeys`` of
-``values.proto``.
+:mod:`filegrid.auth.tickets` says what tickets are. What they are checked with comes with the
+    heartbeats of the leading head, and is kept in a file, so that a server that starts where no
+    head is there opens to nobody: a page (:mod:`filegrid.storage.header`) of ``FGticket`` with
+    ``TicketKeys`` of ``values.proto``.
 """
 
 from __future__ import annotations

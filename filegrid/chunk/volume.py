@@ -1,8 +1,8 @@
 """One disk of a chunk server: a folder with a store in it, and how it is.
 
-Every disk's folder is a data folder (:mod:`filegrid.storage.data_folder`) of this server, so that an empty
-folder under a mount point, or somebody else's disk, is a missing disk and never a loss (R20).
-Methods block, and run in threads.
+Every disk's folder is a data folder (:mod:`filegrid.storage.data_folder`) of this server, so that
+an empty folder under a mount point, or somebody else's disk, is a missing disk and never a loss
+(R20). Methods block, and run in threads.
 """
 
 from __future__ import annotations

@@ -48,7 +48,8 @@ class Callers:
     async def signing_key(
         self, access_key: str, date: str, region: str, service: str = "s3"
     ) -> bytes:
-        """What requests of this day are signed with (:func:`filegrid.auth.access_keys.signing_key`).
+        """What requests of this day are signed with
+        (:func:`filegrid.auth.access_keys.signing_key`).
 
         :raises NoSuchPath: where there is no such key, or no more.
         """

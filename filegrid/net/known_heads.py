@@ -1,4 +1,6 @@
-"""Read and update the head addresses that this process remembers (:mod:`filegrid.config.known_heads`)."""
+"""Read and update the head addresses that this process remembers
+(:mod:`filegrid.config.known_heads`).
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
 """The list of revoked certificates at nodes that have no log: learnt from the leading head.
 
 It is kept on disk, for the time after a start in which no head can be asked: the file ``revoked``,
-a page (:mod:`filegrid.storage.header`) of ``FGrevoke`` with a protobuf ``filegrid.wire.RevokedList``.
+a page (:mod:`filegrid.storage.header`) of ``FGrevoke`` with a protobuf
+``filegrid.wire.RevokedList``.
 """
 
 from __future__ import annotations

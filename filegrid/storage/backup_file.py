@@ -3,7 +3,8 @@
 ====================  ==================  ====================================================
 offset                bytes               what
 ====================  ==================  ====================================================
-0                     4096                a page (:mod:`filegrid.storage.header`) of ``FGbackup``, with
+0                     4096                a page (:mod:`filegrid.storage.header`) of ``FGbackup``,
+with
                                           ``filegrid.wire.BackupHeader``
 4096                  to the end          the database, whose BLAKE3 the header has
 ====================  ==================  ====================================================

@@ -3,8 +3,8 @@
     git archive e4272ef | tar x -C /tmp/old
     PYTHONPATH=/tmp/old python tests/released/make.py tests/released/0.1.0.tar.xz --base-port 47000
 
-Later releases open what is in there (`tests/grid/recovery/test_released.py`). Only the nodes' data folders
-are packed: certificates and keys stay in the home, which is removed.
+Later releases open what is in there (`tests/grid/recovery/test_released.py`). Only the nodes' data
+folders are packed: certificates and keys stay in the home, which is removed.
 """
 
 from __future__ import annotations

@@ -63,7 +63,9 @@ class Ranges:
 
 
 class RangeRead:
-    """As :class:`~filegrid.client.read.replica.ReplicaRead`, of a few blocks whose digests are known."""
+    """As :class:`~filegrid.client.read.replica.ReplicaRead`, of a few blocks whose digests are
+    known.
+    """
 
     def __init__(
         self,

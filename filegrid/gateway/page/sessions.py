@@ -2,8 +2,8 @@
 
 No gateway keeps a session, and each knows those that others began. The cookie says whose it is and
 when it ends, with a MAC over both. The key of the MAC is derived from the secret key, by heads, for
-this purpose and day alone (:mod:`filegrid.auth.access_keys`). So the cookie opens nothing but the page, its end
-cannot be put off, and it is worth nothing any more once the key is removed.
+this purpose and day alone (:mod:`filegrid.auth.access_keys`). So the cookie opens nothing but the
+page, its end cannot be put off, and it is worth nothing any more once the key is removed.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Large files come in pieces, so that a connection that is lost costs one piece and not all.
 
 Each piece is a file like others, put below ``/page/files``. They lie where S3's uploads in parts do
-(:mod:`filegrid.gateway.s3.upload_folders`), and share their end (:mod:`filegrid.gateway.upload_expiry`). So
-any gateway goes on with them, also when the page was closed meanwhile and the same file is chosen
-again.
+(:mod:`filegrid.gateway.s3.upload_folders`), and share their end
+(:mod:`filegrid.gateway.upload_expiry`). So any gateway goes on with them, also when the page was
+closed meanwhile and the same file is chosen again.
 """
 
 from __future__ import annotations

@@ -180,7 +180,9 @@ class Sight:
         return sorted(map(Stored._make, rows), key=lambda one: one.name)
 
     def list_keys(self, request: head_pb2.ListKeys, most: int) -> head_pb2.Keys:
-        """As :func:`filegrid.head.state.key_listing.list_page`; where he may not read there are none."""
+        """As :func:`filegrid.head.state.key_listing.list_page`; where he may not read there are
+        none.
+        """
         with self._view.moment():
             return list_page(self._children, self._has_files, request, most)
 

@@ -36,7 +36,9 @@ _SET_STANDING = "UPDATE servers SET standing = ?1 WHERE name = ?2 AND standing <
 
 
 class Grid:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
+    all.
+    """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database

@@ -49,7 +49,9 @@ YIELDED_TOLD_MS = 3_600_000
 
 
 class Files:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
+    all.
+    """
 
     def __init__(
         self,

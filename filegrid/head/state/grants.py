@@ -9,10 +9,11 @@ operator opens a grid: where the last grant goes in another way, one to `NOBODY`
 
 To ask whether somebody may do something:
 
-- where commands of the log are applied, say in :mod:`filegrid.head.state.required_permissions` what yours needs;
-  it is refused to all but operators until then;
-- where a head answers a request, use the caller's :class:`filegrid.head.state.authorized_view.Sight`, which
-  shows no more than he may see, or its ``may``;
+- where commands of the log are applied, say in :mod:`filegrid.head.state.required_permissions` what
+  yours needs; it is refused to all but operators until then;
+- where a head answers a request, use the caller's
+  :class:`filegrid.head.state.authorized_view.Sight`, which shows no more than he may see, or its
+  ``may``;
 - to know only whether there are any grants, ask :attr:`filegrid.head.state.view.View.is_open`.
 """
 

@@ -3,7 +3,8 @@
 Each is a content like that of a file, so that its chunks are replicated, repaired and in the end
 collected as all others. It hangs in a folder beside the root, where no path leads: users neither
 see nor remove it, and it counts in no total. Its chunks say on disk what they are
-(:data:`filegrid.storage.backup_file.STORED_AS`), which is how a rebuild finds them without any head.
+(:data:`filegrid.storage.backup_file.STORED_AS`), which is how a rebuild finds them without any
+head.
 """
 
 from __future__ import annotations

@@ -36,7 +36,9 @@ def end_all(database: sqlite3.Connection) -> None:
 
 
 class Tickets:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
+    all.
+    """
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database

@@ -13,7 +13,9 @@ from filegrid.protocol.wire import values_pb2 as wire
 
 
 class Uploads:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
+    all.
+    """
 
     def __init__(self, sessions: Sessions, contents: Contents) -> None:
         self._sessions = sessions

@@ -258,7 +258,8 @@ def make_context(
     authority alone.
 
     Sessions are resumed: that saves both ends their signatures, half of what a handshake costs. As
-    OpenSSL then judges no certificate, the dates are left to :mod:`filegrid.net.transport.handshake`.
+    OpenSSL then judges no certificate, the dates are left to
+    :mod:`filegrid.net.transport.handshake`.
     """
     context = SSL.Context(SSL.TLS_METHOD)
     context.set_min_proto_version(SSL.TLS1_3_VERSION)
