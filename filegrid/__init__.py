@@ -66,7 +66,7 @@ else:
         return getattr(client, name)
 
 
-__version__ = "0.2.0"
+__version__ = "0.3.0"
 
 __all__ = [
     "AlreadyExists",
