@@ -77,6 +77,17 @@ def number_of(unique: bytes) -> int:
     return number
 
 
+class ChunkLayout(Enum):
+    """The form in which a chunk of a file is stored."""
+
+    STORED = "stored"
+    """On chunk servers, under the chunk's own id."""
+    INLINE = "inline"
+    """At the heads, as inline data (:mod:`filegrid.head.inline`)."""
+    EXTENTS = "extents"
+    """On chunk servers, as a sequence of extents that are stored chunks themselves."""
+
+
 class Chunk(NamedTuple):
     """A sealed run of bytes: what it is called, how long it is, what it must hash to."""
 
@@ -89,9 +100,22 @@ class Chunk(NamedTuple):
     heads: :mod:`filegrid.head.state.inline`."""
 
     @property
+    def layout(self) -> ChunkLayout:
+        """The chunk's layout. Only a stored chunk has an id."""
+        if self.id:
+            return ChunkLayout.STORED
+        return ChunkLayout.EXTENTS if self.parts else ChunkLayout.INLINE
+
+    @property
     def stored(self) -> tuple[Chunk, ...]:
         """What lies on chunk servers: itself, or its parts; nothing while the heads have it."""
-        return (self,) if self.id else tuple(part.chunk for part in self.parts)
+        match self.layout:
+            case ChunkLayout.STORED:
+                return (self,)
+            case ChunkLayout.EXTENTS:
+                return tuple(part.chunk for part in self.parts)
+            case ChunkLayout.INLINE:
+                return ()
 
     def to_wire(self) -> wire.ChunkRef:
         return wire.ChunkRef(id=self.id, length=self.length, digest=self.digest)

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from filegrid.client.read.content import Content
 from filegrid.client.write.append import MAX_TOLD, Base
-from filegrid.model import Chunk, Digest
+from filegrid.model import Chunk, ChunkLayout, Digest
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 from filegrid.protocol.wire.values_pb2 import Publish
 
@@ -65,7 +65,9 @@ async def look_at_revised(content: Content, touched: Collection[int], new_size: 
     places = {*touched}
     digests, ids = [], []
     async for placed in content.manifest.all_placed(shared):
-        if placed.parts:  # which could not be told of, and are made whole soon anyway
+        if (
+            placed.layout is ChunkLayout.EXTENTS
+        ):  # which could not be told of, and are made whole soon anyway
             places.add(placed.index)
         digests.append(placed.chunk.digest)
         ids.append(placed.chunk.id)

@@ -13,7 +13,7 @@ from filegrid.client.rpc.session import Session
 from filegrid.client.stat import Stat
 from filegrid.errors import IntegrityError, MalformedFrame
 from filegrid.lru import LruCache
-from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, Digest, digest_of, part_ends
+from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, ChunkLayout, Digest, digest_of, part_ends
 from filegrid.protocol.wire import head_pb2 as wire
 
 PAGE_CHUNKS = 512
@@ -29,6 +29,8 @@ class Placed:
 
     chunk: Chunk
     """Without an id where it is made of parts."""
+    layout: ChunkLayout = ChunkLayout.STORED
+    """INLINE whenever the head sent the data, even if chunk servers store it as well."""
     replicas: Sequence[wire.Replica]
     incomplete: bool
     """Some server has not said yet what it holds: a replica may be missing here."""
@@ -44,6 +46,17 @@ class Placed:
     """All of it, checked, where the head has it at hand; nothing else is known of it then."""
     parts: Sequence[Placed] = ()
     """In order; each counts up to where the next one begins."""
+
+    @property
+    def stored(self) -> Sequence[Placed]:
+        """The stored chunks that hold this chunk's bytes, in order."""
+        match self.layout:
+            case ChunkLayout.STORED:
+                return (self,)
+            case ChunkLayout.EXTENTS:
+                return self.parts
+            case ChunkLayout.INLINE:
+                return ()
 
     def ranges(self) -> Iterator[tuple[Placed, int]]:
         """Each part, and where in this chunk it ends to count."""
@@ -94,10 +107,12 @@ class Manifest:
         number, place = divmod(index, PAGE_CHUNKS)
         page = await self._page(number)
         entry = page.chunks[place]
-        if entry.chunk.id and not entry.data:
+        layout = _layout_of(entry)
+        if layout is ChunkLayout.STORED:
             return _placed(page, index, entry)
         return Placed(
             chunk=Chunk(ChunkId(b""), entry.chunk.length, Digest(entry.chunk.digest)),
+            layout=layout,
             replicas=(),
             incomplete=False,
             lost_disks=(),
@@ -137,9 +152,8 @@ class Manifest:
     async def all_stored(self) -> AsyncIterator[Placed]:
         """What lies on chunk servers, in order: chunks, and the parts of those that have some."""
         async for placed in self.all_placed():
-            for one in placed.parts or [placed]:
-                if not one.data:
-                    yield one
+            for one in placed.stored:
+                yield one
 
     async def digests(self, end: int) -> list[Digest]:
         """Of the chunks before `end`."""
@@ -185,6 +199,13 @@ class Manifest:
         return [min(chunk_bytes, size - index * chunk_bytes) for index in range(first, end)]
 
 
+def _layout_of(entry: wire.PlacedChunk) -> ChunkLayout:
+    """Decode the layout of a manifest entry."""
+    if entry.data:
+        return ChunkLayout.INLINE
+    return ChunkLayout.EXTENTS if entry.parts else ChunkLayout.STORED
+
+
 def _placed(
     page: wire.ManifestPage,
     index: int,
@@ -204,9 +225,10 @@ def _placed(
 
 def _add_up(entry: wire.PlacedChunk) -> bool:
     """The parts of a chunk leave no gap, and begin and end with blocks."""
-    if entry.data:
+    layout = _layout_of(entry)
+    if layout is ChunkLayout.INLINE:
         return len(entry.data) == entry.chunk.length
-    if not entry.parts:
+    if layout is ChunkLayout.STORED:
         return bool(entry.chunk.id)
     starts = [part.start for part in entry.parts]
     ends = part_ends(starts, entry.chunk.length)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from filegrid.client.read.chunk_reader import ChunkReader
 from filegrid.client.read.manifest import MadeWhole, Manifest, Placed
 from filegrid.client.servers.context import Context
+from filegrid.model import ChunkLayout
 
 
 class Span:
@@ -30,7 +31,7 @@ class Span:
         while self._at < self._end:
             if self._reader is None:
                 placed = await self._manifest.placed(self._index)
-                if placed.data:
+                if placed.layout is ChunkLayout.INLINE:
                     given, self._at = memoryview(placed.data)[self._at : self._end], self._end
                     return [given]
                 self._reader = self._read(placed)

@@ -113,7 +113,7 @@ async def look_at_base(context: Context, content: Content, *, takes_parts: bool)
     digests, ids = [], []
     async for placed in content.manifest.all_placed(whole):
         digests.append(placed.chunk.digest)
-        ids.append(placed.parts[-1].chunk.id if placed.parts else placed.chunk.id)
+        ids.append(placed.stored[-1].chunk.id if placed.stored else b"")
     kept, blocks, before = 0, b"", []
     if takes_parts and length >= _least_kept(stat.chunk_bytes):
         placed = await content.manifest.placed(whole)

@@ -17,7 +17,7 @@ from filegrid.head.servers.liveness import State
 from filegrid.head.state.authorized_view import Sight
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import Level
-from filegrid.model import CLIENTS, Chunk
+from filegrid.model import CLIENTS, Chunk, ChunkLayout
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
@@ -167,18 +167,18 @@ class Manifests:
             contents = {
                 index: self._view.data_of(content_id, index)
                 for index, chunk in enumerate(chunks, first_index)
-                if not chunk.stored
+                if chunk.layout is ChunkLayout.INLINE
             }
         was_settled = None in contents.values()  # while we looked, by the thread that applies
         if was_settled or (contents and not request.takes_data):
             return "chunks"
-        if not request.knows_parts and any(chunk.parts for chunk in chunks):
+        if not request.knows_parts and any(chunk.layout is ChunkLayout.EXTENTS for chunk in chunks):
             return "wholes"
-        if is_opened and len(chunks) == 1 and chunks[0].id and not more:
+        if is_opened and len(chunks) == 1 and chunks[0].layout is ChunkLayout.STORED and not more:
             self._hot.missed(content_id, chunks[0])
         for index, chunk in enumerate(chunks, first_index):
             placed = page.chunks.add(chunk=chunk.to_wire(), data=contents.get(index))
-            if chunk.id:
+            if chunk.layout is ChunkLayout.STORED:
                 placed.ticket = ticket(chunk.id)
                 placed.replicas.extend(self.replicas(chunk))
             for part in chunk.parts:

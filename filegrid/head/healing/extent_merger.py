@@ -28,7 +28,7 @@ from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, known_by
 from filegrid.lru import LruCache
-from filegrid.model import Chunk, ChunkId, ContentId, Digest, part_ends
+from filegrid.model import Chunk, ChunkId, ChunkLayout, ContentId, Digest, part_ends
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Ends, Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -152,7 +152,7 @@ class Wholes(Worker):
             except ContentCollected:
                 return
             for index, chunk in enumerate(page, first):
-                if chunk.parts:
+                if chunk.layout is ChunkLayout.EXTENTS:
                     await self._replace(deposit, chunks.content_id, index, chunk)
             first += len(page)
 

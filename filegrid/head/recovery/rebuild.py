@@ -20,7 +20,7 @@ from filegrid.head.state.schema import ROOT, RegisterFile, set_level
 from filegrid.head.state.sessions import all_sessions, get_session, was_opened
 from filegrid.head.state.tree import Tree
 from filegrid.levels import Level
-from filegrid.model import Chunk, digest_over, join_path, session_of, split_path
+from filegrid.model import Chunk, ChunkLayout, digest_over, join_path, session_of, split_path
 from filegrid.protocol.wire.values_pb2 import Publish
 
 LOST = "lost+found"
@@ -199,7 +199,7 @@ class _Rebuilding:
         attributes = _attributes(version) if version.whole else None
         if attributes is not None:
             self._level = max(self._level, Level.ATTRIBUTES)
-        elif any(chunk.parts for chunk in chunks):
+        elif any(chunk.layout is ChunkLayout.EXTENTS for chunk in chunks):
             self._level = max(self._level, Level.PARTS)
         node = self._tree.add_file(
             folder,
