@@ -8,6 +8,7 @@ import signal
 import sys
 from contextlib import suppress
 
+from filegrid.cli.app import dispatch
 from filegrid.cli.common.output import (
     BROKEN_PIPE,
     INTERRUPTED,
@@ -18,7 +19,6 @@ from filegrid.cli.common.output import (
     note,
     say_no_more,
 )
-from filegrid.cli.plain_ls import plain_ls
 from filegrid.errors import GridError
 
 
@@ -28,11 +28,7 @@ def run(arguments: list[str]) -> int:
         note("filegrid: standard output is closed")
         return 1
     try:
-        code = 0
-        if not plain_ls(arguments):
-            from filegrid.cli.app import dispatch
-
-            code = dispatch(arguments)
+        code = dispatch(arguments)
         sys.stdout.flush()
         return code
     except KeyboardInterrupt:

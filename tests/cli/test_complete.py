@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from base64 import b64encode
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.cli import complete
 from filegrid.cli.complete import split
+from filegrid.cli.quick import rpc, wire
 from filegrid.protocol.frames import FrameDecoder, Plane
 from filegrid.protocol.wire.frame_pb2 import ROLE_OPERATOR, Frame, Hello, Reply
 from filegrid.protocol.wire.head_pb2 import List, Listing
@@ -29,14 +29,20 @@ def listed(grid: str, folder: str, start: str) -> list[str]:
 class Messages(SynchronousTestCase):
     def test_messages(self) -> None:
         """What is sent and read by hand is what protobuf makes of it."""
-        pem = b64encode(b"..\x86\x1efilegrid://grid-1/operator/ann0..").decode()
-        certificate = f"-----BEGIN CERTIFICATE-----\n{pem}\n-----END CERTIFICATE-----"
-        sent = [*FrameDecoder(Plane.CONTROL).feed(complete.questions(certificate, "/é", "b"))]
+        request = wire.call(wire.LIST, wire.list_request("/é", complete.before("b")), 1.0)
+        frames = wire.framed(wire.hello("filegrid://grid-1/operator/ann")) + wire.framed(request)
+        sent = [*FrameDecoder(Plane.CONTROL).feed(frames)]
         hello, call = sent
         assert isinstance(hello, Frame) and isinstance(call, Frame)
         self.assertEqual(
             hello.hello,
-            Hello(protocol_version=1, grid_id="grid-1", role=ROLE_OPERATOR, name="ann"),
+            Hello(
+                protocol_version=1,
+                grid_id="grid-1",
+                role=ROLE_OPERATOR,
+                name="ann",
+                wants_heads=True,
+            ),
         )
         self.assertEqual(call.call.id, 1)
         self.assertEqual(call.call.list, List(path="/é", after="a\U0010ffff", limit=1000))
@@ -45,22 +51,22 @@ class Messages(SynchronousTestCase):
             Node(path="/é/bé", kind=NODE_KIND_FOLDER),
         ]
         reply = Reply(call_id=1, listing=Listing(nodes=nodes)).SerializeToString()
-        self.assertEqual([*complete.names(complete.first(reply, complete.LISTING))], ["b", "bé/"])
+        self.assertEqual([*wire.names(wire.first(reply, wire.LISTING))], ["b", "bé/"])
         away = Reply(call_id=1, fault=Fault(what="no", leader="h:1")).SerializeToString()
-        fault = complete.first(away, complete.FAULT)
-        self.assertEqual(complete.first(fault, complete.LEADER), b"h:1")
+        fault = wire.first(away, wire.FAULT)
+        self.assertEqual(wire.first(fault, wire.LEADER), b"h:1")
 
     def test_marked(self) -> None:
         """The grid is asked, also where an editor has begun its configuration with a mark."""
         config = pki_fixtures.folder() / "marked.toml"
         config.write_text(
-            '\ufeff[grid]\nid = "g"\nheads = ["h:1"]\n'
+            f'\ufeff[grid]\nid = "{pki_fixtures.GRID_ID}"\nheads = ["h:1"]\n'
             '[tls]\ncertificate = "alice.pem"\nauthority = "ours/ca.pem"\n',
             encoding="utf-8",
         )
         listing = Listing(nodes=[Node(path="/ab", kind=NODE_KIND_FILE)])
         reply = Reply(call_id=1, listing=listing).SerializeToString()
-        self.patch(complete, "ask", lambda *_: reply)
+        self.patch(rpc.Questions, "_exchange", lambda *_: reply)
         self.assertEqual(complete.list_grid(str(config), "/", "a"), ["ab"])
 
 

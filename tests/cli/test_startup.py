@@ -11,8 +11,8 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid import errors, model
-from filegrid.cli import quick_rpc
-from filegrid.cli.quick_client import MORE, NODE, STAT
+from filegrid.cli.quick import rpc
+from filegrid.cli.quick.wire import MORE, NODE, STAT
 from filegrid.config import client
 from filegrid.errors import GridError
 from filegrid.protocol.frames import MAX_CONTROL_BYTES
@@ -24,15 +24,16 @@ from tests.functional.test_quick_rpc import HeadCase
 LS = """
 import sys, ssl
 needed = set(sys.modules)
-from filegrid.cli import main, question
-question.PATIENCE_SECONDS = question.CONNECT_SECONDS = 15.0  # this machine may have other work
+from filegrid.cli import main
+from filegrid.cli.quick import rpc
+rpc.PATIENCE_SECONDS = rpc.CONNECT_SECONDS = 15.0  # this machine may have other work
 main.run(["--grid", sys.argv[1], "ls", "/"])
 print(*sys.modules.keys() - needed)
 """
 
 HEAVY = (
     *("blake3", "cryptography", "dataclasses", "google.protobuf", "json", "pathlib", "twisted"),
-    *("click", "filegrid.client", "filegrid.model", "filegrid.config.schema"),
+    *("filegrid.client", "filegrid.model", "filegrid.config.schema"),
 )
 """Each takes milliseconds to load; Python itself and ssl are most of what is left."""
 
@@ -62,10 +63,10 @@ class Copies(SynchronousTestCase):
     def test_numbers(self) -> None:
         """Fields and limits of the protocol."""
         self.assertEqual((STAT, NODE), (Call.STAT_FIELD_NUMBER, Reply.NODE_FIELD_NUMBER))
-        self.assertEqual(quick_rpc.BLOCK_BYTES, model.BLOCK_BYTES)
-        self.assertEqual(quick_rpc.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
+        self.assertEqual(rpc.BLOCK_BYTES, model.BLOCK_BYTES)
+        self.assertEqual(rpc.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
         self.assertEqual(
-            (MORE, quick_rpc.MAX_REPLY_BYTES), (Listing.MORE_FIELD_NUMBER, MAX_CONTROL_BYTES)
+            (MORE, rpc.MAX_REPLY_BYTES), (Listing.MORE_FIELD_NUMBER, MAX_CONTROL_BYTES)
         )
 
     def test_codes(self) -> None:

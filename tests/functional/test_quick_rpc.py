@@ -13,10 +13,9 @@ from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import TestCase
 
-from filegrid.cli import quick_rpc
-from filegrid.cli.complete import PATH, field
-from filegrid.cli.quick_client import NODE, STAT
-from filegrid.cli.quick_rpc import Questions, Unusual
+from filegrid.cli.quick import rpc
+from filegrid.cli.quick.rpc import Questions, Unusual
+from filegrid.cli.quick.wire import NODE, PATH, STAT, field
 from filegrid.config.known_heads import KnownHeads
 from filegrid.config.schema import write_toml
 from filegrid.errors import Busy, NoSuchPath, NotLeader
@@ -73,8 +72,8 @@ class HeadCase(TestCase):
 
 class QuestionTests(HeadCase):
     def setUp(self) -> None:
-        self.patch(quick_rpc, "PATIENCE_SECONDS", 15.0)  # this machine may have other work
-        self.patch(quick_rpc, "CONNECT_SECONDS", 15.0)
+        self.patch(rpc, "PATIENCE_SECONDS", 15.0)  # this machine may have other work
+        self.patch(rpc, "CONNECT_SECONDS", 15.0)
 
     def questions(self, *heads: Address, name: str = "alice") -> Questions:
         questions = Questions(self.config(*heads, name=name))
@@ -117,7 +116,7 @@ class QuestionTests(HeadCase):
 
     async def test_left_to_the_client(self) -> None:
         """Whoever is busy, silent or away is the client's to wait for."""
-        self.patch(quick_rpc, "PATIENCE_SECONDS", 0.5)
+        self.patch(rpc, "PATIENCE_SECONDS", 0.5)
 
         def be_busy(request: object) -> None:
             raise Busy("later")
@@ -152,7 +151,7 @@ class QuestionTests(HeadCase):
             "Dec 31 23:59:59 2049 GMT",
             "May 10 00:00:00 2100 GMT",
         ):
-            self.assertEqual(quick_rpc._seconds_of(text), ssl.cert_time_to_seconds(text))
+            self.assertEqual(rpc._seconds_of(text), ssl.cert_time_to_seconds(text))
 
     def test_configuration(self) -> None:
         """One with a setting that is not allowed is the client's to complain of, needed or not."""
@@ -182,7 +181,7 @@ class QuestionTests(HeadCase):
     def test_slow_steps(self) -> None:
         """A host that is looked for without end, and a peer that says nothing, are given up in
         time, and together they take no longer than one."""
-        self.patch(quick_rpc, "PATIENCE_SECONDS", 0.5)
+        self.patch(rpc, "PATIENCE_SECONDS", 0.5)
         over = Event()
         self.addCleanup(over.set)
         silent = create_server(("127.0.0.1", 0))
@@ -198,4 +197,4 @@ class QuestionTests(HeadCase):
             started = time.monotonic()
             self.assertRaises(Unusual, one.ask, *ASKED)
             self.assertLess(time.monotonic() - started, 2.5)
-            self.patch(quick_rpc, "create_connection", search)
+            self.patch(rpc, "create_connection", search)

@@ -17,7 +17,7 @@ from filegrid.cli.common.output import Invocation, human_bytes, print_json, show
 from filegrid.errors import NoSuchPath, NotAFolder
 
 if TYPE_CHECKING:
-    from filegrid.cli.quick_client import Glance
+    from filegrid.cli.quick.client import Glance
     from filegrid.client.blocking import Grid
     from filegrid.client.stat import Stat
 
@@ -38,7 +38,7 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
 
     The time is that of the file where it came from, if that is known, or else when it came.
     """
-    from filegrid.cli.quick_client import Glance
+    from filegrid.cli.quick.client import Glance
 
     show = partial(line, long=long, human=human)
     with Glance(Invocation.current()) as grid:
@@ -123,7 +123,7 @@ def stat(path: str, as_json: bool) -> None:
     Of the times, `mtime` is when this version came into the grid, and `modified` when the file was
     changed where it came from.
     """
-    from filegrid.cli.quick_client import Glance
+    from filegrid.cli.quick.client import Glance
 
     with Glance(Invocation.current()) as grid:
         found = grid.stat(path)

@@ -1,0 +1,32 @@
+"""Find and read the client's configuration file without validating it."""
+# ruff: noqa: PTH110, PTH111, PTH118, PTH120  # pathlib takes 7 ms to load
+
+from __future__ import annotations
+
+import os
+import sys
+from importlib import import_module
+from typing import Any
+
+
+def config_file(grid: str | None) -> str:
+    """As `filegrid.config.client.find_client_config`."""
+    told = grid or os.environ.get("FILEGRID_GRID")
+    if not told and os.path.exists("grid.toml"):
+        return "grid.toml"
+    return os.path.expanduser(told or "~/.config/filegrid/grid.toml")
+
+
+def settings(file: str) -> tuple[dict[str, Any], dict[str, str]]:
+    """What a client's configuration says, and where the files of its section `tls` are."""
+    toml = import_module("tomllib" if sys.version_info >= (3, 11) else "tomli")
+    config = toml.loads(text_of(file))
+    here = os.path.dirname(file)
+    return config, {
+        name: os.path.join(here, os.path.expanduser(value)) for name, value in config["tls"].items()
+    }
+
+
+def text_of(file: str) -> str:
+    with open(file, encoding="utf-8-sig") as opened:  # as some editors begin it
+        return opened.read()
