@@ -1,8 +1,8 @@
-"""What may stand at the cursor: run by the shell at every Tab.
+"""Shell completion: the script that the shell runs at every Tab.
 
-Nobody waits for a Tab as long as protobuf, Twisted and the client take to load. So this is a script
-of its own, which needs nothing but Python. Commands and options are in `commands.json`, which `make
-reference` writes. For paths in the grid it sends a head the few bytes that a listing takes.
+Importing protobuf, Twisted and the client would be too slow, so this script reads commands and
+options from `commands.json`, which `make reference` writes, and lists paths in the grid through
+:mod:`filegrid.cli.quick`. Installed completion functions name this file, so it must not move.
 """
 # ruff: noqa: PTH118, PTH120  # pathlib takes 7 ms to load
 
@@ -16,22 +16,22 @@ from collections.abc import Callable, Iterable
 from contextlib import closing
 from typing import Any
 
-PATIENCE_SECONDS = 1.0
-"""After which the shell goes on without us, whatever we wait for."""
+TIMEOUT_SECONDS = 1.0
+"""The time after which the script is killed, so that a Tab never hangs the shell."""
 
 FILES = "files"
-"""What the first line says where files of this machine may stand there, too."""
+"""The first line of output if the shell should also offer local files."""
 
 IN_GRID = "grid:"
 
 Listed = Callable[[str, str, str], Iterable[str]]
-"""Names in a folder that begin so, of the grid that --grid names."""
+"""A function from the value of --grid, a folder and a prefix to the matching names in the grid."""
 
 
 def complete(words: list[str], commands: dict[str, Any], listed: Listed) -> tuple[bool, list[str]]:
-    """Whether files of this machine may stand there; and what else.
+    """Return whether local files are candidates for the last word, and the other candidates.
 
-    :param words: of the command line, up to the cursor: the last one is to be completed.
+    :param words: the command line up to the cursor.
     """
     *before, current = words[1:]
     name, known, values = "", commands[""], 0
@@ -73,7 +73,9 @@ def complete(words: list[str], commands: dict[str, Any], listed: Listed) -> tupl
 
 
 def _kinds(arguments: list[str], values: int) -> set[str]:
-    """What the next one may be, after so many; a star is on what may come again."""
+    """Return the possible kinds of the argument after `values` others; a star marks a repeatable
+    one.
+    """
     for number, kind in enumerate(arguments):
         if kind.endswith("*"):
             last = 1 if values <= number else len(arguments) - number
@@ -160,9 +162,9 @@ def list_grid(grid: str, folder: str, start: str) -> list[str]:
     try:
         from filegrid.cli.quick import wire
         from filegrid.cli.quick.config import config_file
-        from filegrid.cli.quick.rpc import Questions
+        from filegrid.cli.quick.rpc import LeaderConnection
 
-        with closing(Questions(config_file(grid), strict=False)) as heads:
+        with closing(LeaderConnection(config_file(grid), strict=False)) as heads:
             listing = heads.ask(wire.LIST, wire.list_request(folder, before(start)), wire.LISTING)
         return [name for name in wire.names(listing) if name.startswith(start)]
     except Exception:  # an error message would garble the line that the user is typing
@@ -170,7 +172,7 @@ def list_grid(grid: str, folder: str, start: str) -> list[str]:
 
 
 def before(start: str) -> str:
-    """Behind this text come the names that begin with `start`, and hardly any before them."""
+    """Return a listing cursor that sorts just before all names that begin with `start`."""
     last = ord(start[-1]) - 1 if start else 0
     return start[:-1] + (chr(last) + "\U0010ffff" if 0 < last < 0xD800 else "")
 
@@ -182,7 +184,7 @@ def main() -> None:
     """
     import json
 
-    signal.setitimer(signal.ITIMER_REAL, PATIENCE_SECONDS)  # whose signal ends us
+    signal.setitimer(signal.ITIMER_REAL, TIMEOUT_SECONDS)  # SIGALRM ends the process
     line, *more = sys.argv[1:]
     words, _ = split(line)
     if len(words) < 2:

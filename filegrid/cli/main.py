@@ -23,7 +23,7 @@ from filegrid.errors import GridError
 
 
 def run(arguments: list[str]) -> int:
-    """Run one command and say how it ended, as an exit code."""
+    """Run one command and return its exit code."""
     if sys.stdout is None:
         note("filegrid: standard output is closed")
         return 1
@@ -32,7 +32,7 @@ def run(arguments: list[str]) -> int:
         sys.stdout.flush()
         return code
     except KeyboardInterrupt:
-        note("")  # the terminal's ^C stands in this line
+        note("")  # end the line on which the terminal echoed ^C
         return INTERRUPTED
     except GridError as error:
         note(error_line(error))
@@ -46,22 +46,22 @@ def run(arguments: list[str]) -> int:
 
 
 def main() -> None:
-    """Where the `filegrid` script enters."""
-    code = 1  # of a bug: Python prints its traceback
-    # Registered first, it runs last. Python would go on and take all modules apart, which is a
-    # fifth of what a short command costs.
+    """Run the command line of this process; the entry point of the `filegrid` script."""
+    code = 1  # the exit code after an uncaught exception
+    # Registered first, so it runs last. It skips Python's module teardown, which takes a fifth of a
+    # short command's time.
     atexit.register(lambda: _end(code))
-    # As after Ctrl-C all is ended in good order, so that no upload has to time out at the heads.
+    # Unwind as after Ctrl-C, so that the heads need not wait for open uploads to time out.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
     escape_foreign()
     try:
         code = run(sys.argv[1:])
-    except SystemExit as ended:  # as by SIGTERM
+    except SystemExit as ended:  # raised by the SIGTERM handler
         code = ended.code if isinstance(ended.code, int) else 1
     sys.exit(code)
 
 
 def _end(code: int) -> None:
-    with suppress(AttributeError, OSError, ValueError):  # it may be closed, or not be there
+    with suppress(AttributeError, OSError, ValueError):  # stdout may be closed or missing
         sys.stdout.flush()
     os._exit(code)

@@ -66,7 +66,7 @@ class Messages(SynchronousTestCase):
         )
         listing = Listing(nodes=[Node(path="/ab", kind=NODE_KIND_FILE)])
         reply = Reply(call_id=1, listing=listing).SerializeToString()
-        self.patch(rpc.Questions, "_exchange", lambda *_: reply)
+        self.patch(rpc.LeaderConnection, "_exchange", lambda *_: reply)
         self.assertEqual(complete.list_grid(str(config), "/", "a"), ["ab"])
 
 

@@ -14,7 +14,7 @@ from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import TestCase
 
 from filegrid.cli.quick import rpc
-from filegrid.cli.quick.rpc import Questions, Unusual
+from filegrid.cli.quick.rpc import LeaderConnection, NeedsFullClient
 from filegrid.cli.quick.wire import NODE, PATH, STAT, field
 from filegrid.config.known_heads import KnownHeads
 from filegrid.config.schema import write_toml
@@ -72,11 +72,11 @@ class HeadCase(TestCase):
 
 class QuestionTests(HeadCase):
     def setUp(self) -> None:
-        self.patch(rpc, "PATIENCE_SECONDS", 15.0)  # this machine may have other work
+        self.patch(rpc, "TIMEOUT_SECONDS", 15.0)  # this machine may have other work
         self.patch(rpc, "CONNECT_SECONDS", 15.0)
 
-    def questions(self, *heads: Address, name: str = "alice") -> Questions:
-        questions = Questions(self.config(*heads, name=name))
+    def questions(self, *heads: Address, name: str = "alice") -> LeaderConnection:
+        questions = LeaderConnection(self.config(*heads, name=name))
         self.addCleanup(questions.close)
         return questions
 
@@ -100,7 +100,7 @@ class QuestionTests(HeadCase):
         leader = await self.listen(lambda request: Node(path="/a", size=7))
         config = self.config(Address("127.0.0.1", 1))
         KnownHeads.beside(config, GRID_ID).update([str(leader)])
-        questions = Questions(config)
+        questions = LeaderConnection(config)
         self.addCleanup(questions.close)
         self.assertEqual(Node.FromString(await deferToThread(questions.ask, *ASKED)).size, 7)
 
@@ -116,21 +116,21 @@ class QuestionTests(HeadCase):
 
     async def test_left_to_the_client(self) -> None:
         """Whoever is busy, silent or away is the client's to wait for."""
-        self.patch(rpc, "PATIENCE_SECONDS", 0.5)
+        self.patch(rpc, "TIMEOUT_SECONDS", 0.5)
 
         def be_busy(request: object) -> None:
             raise Busy("later")
 
         silent = await self.listen(lambda request: None)
         for head in (await self.listen(be_busy), silent, Address("127.0.0.1", 1)):
-            with self.assertRaises(Unusual):
+            with self.assertRaises(NeedsFullClient):
                 await self.ask(head)
 
     async def test_impostors(self) -> None:
         """Nobody is asked who has no head's certificate of this grid that is valid today."""
         asked: list[object] = []
         for name in ("stranger", "old", "alice"):
-            with self.assertRaises(Unusual):
+            with self.assertRaises(NeedsFullClient):
                 await self.ask(await self.listen(asked.append, name))
         self.assertEqual(asked, [])
 
@@ -138,11 +138,11 @@ class QuestionTests(HeadCase):
         """One that has ended, or will soon, is the client's to tell of and to renew."""
         head = Address("127.0.0.1", 1)
         self.questions(head)
-        self.assertRaises(Unusual, self.questions, head, name="old")
+        self.assertRaises(NeedsFullClient, self.questions, head, name="old")
         now = time.time()
         for days in (300, -30):  # as by a clock that is behind
             self.patch(time, "time", lambda days=days: now + days * 86400)
-            self.assertRaises(Unusual, self.questions, head)
+            self.assertRaises(NeedsFullClient, self.questions, head)
 
     def test_times(self) -> None:
         """They are read as Python's own function reads them."""
@@ -164,11 +164,11 @@ class QuestionTests(HeadCase):
         }.items():
             Path(file).write_text(f"{written}\n{more}\n")
             if is_fine:
-                Questions(file).close()
+                LeaderConnection(file).close()
             else:
-                self.assertRaises(Unusual, Questions, file)
+                self.assertRaises(NeedsFullClient, LeaderConnection, file)
         Path(file).write_text(written.replace("[grid]", "[grid]\nchunk_bytes = 5"))
-        self.assertRaises(Unusual, Questions, file)
+        self.assertRaises(NeedsFullClient, LeaderConnection, file)
 
     def test_notes_around_the_authority(self) -> None:
         """Its file may have been through an editor, which put a mark before it."""
@@ -181,7 +181,7 @@ class QuestionTests(HeadCase):
     def test_slow_steps(self) -> None:
         """A host that is looked for without end, and a peer that says nothing, are given up in
         time, and together they take no longer than one."""
-        self.patch(rpc, "PATIENCE_SECONDS", 0.5)
+        self.patch(rpc, "TIMEOUT_SECONDS", 0.5)
         over = Event()
         self.addCleanup(over.set)
         silent = create_server(("127.0.0.1", 0))
@@ -195,6 +195,6 @@ class QuestionTests(HeadCase):
         questions = [self.questions(mute, mute), self.questions(Address("grid.invalid", 1))]
         for one in questions:
             started = time.monotonic()
-            self.assertRaises(Unusual, one.ask, *ASKED)
+            self.assertRaises(NeedsFullClient, one.ask, *ASKED)
             self.assertLess(time.monotonic() - started, 2.5)
             self.patch(rpc, "create_connection", search)

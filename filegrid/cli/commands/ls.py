@@ -17,7 +17,7 @@ from filegrid.cli.common.output import Invocation, human_bytes, print_json, show
 from filegrid.errors import NoSuchPath, NotAFolder
 
 if TYPE_CHECKING:
-    from filegrid.cli.quick.client import Glance
+    from filegrid.cli.quick.client import QuickClient
     from filegrid.client.blocking import Grid
     from filegrid.client.stat import Stat
 
@@ -38,10 +38,10 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
 
     The time is that of the file where it came from, if that is known, or else when it came.
     """
-    from filegrid.cli.quick.client import Glance
+    from filegrid.cli.quick.client import QuickClient
 
     show = partial(line, long=long, human=human)
-    with Glance(Invocation.current()) as grid:
+    with QuickClient(Invocation.current()) as grid:
         if not (long or recursive or as_json):
             with suppress(NotAFolder):
                 for name in grid.names(path):
@@ -59,13 +59,13 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
                 click.echo(text)
 
 
-def listed(grid: Glance, top: Stat, recursive: bool) -> Iterator[Stat]:
+def listed(grid: QuickClient, top: Stat, recursive: bool) -> Iterator[Stat]:
     if not top.is_folder:
         return iter([top])
     return grid.client().walk(top.path) if recursive else grid.listdir(top.path)
 
 
-def list_below(grid: Glance, top: str, show: Callable[[Stat, str], str]) -> None:
+def list_below(grid: QuickClient, top: str, show: Callable[[Stat, str], str]) -> None:
     """As `ls -R`: each folder under a line with its path; not those removed meanwhile."""
     folders = [top]
     while folders:
@@ -123,9 +123,9 @@ def stat(path: str, as_json: bool) -> None:
     Of the times, `mtime` is when this version came into the grid, and `modified` when the file was
     changed where it came from.
     """
-    from filegrid.cli.quick.client import Glance
+    from filegrid.cli.quick.client import QuickClient
 
-    with Glance(Invocation.current()) as grid:
+    with QuickClient(Invocation.current()) as grid:
         found = grid.stat(path)
         if as_json:
             chunks = [] if found.is_folder else chunks_document(grid.client(), found)

@@ -1,4 +1,4 @@
-"""A grid at which a command has one look: by a question or two, and by the client where need be."""
+"""List and stat paths over the quick connection, falling back to the full client."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from filegrid.cli.common.output import Invocation
 from filegrid.cli.quick.config import config_file
-from filegrid.cli.quick.rpc import Questions, Unusual
+from filegrid.cli.quick.rpc import LeaderConnection, NeedsFullClient
 from filegrid.cli.quick.wire import (
     LIST,
     LISTING,
@@ -28,20 +28,20 @@ if TYPE_CHECKING:
     from filegrid.client.stat import Stat
 
 
-class Glance:
-    """Looks as :class:`~filegrid.client.blocking.Grid` does."""
+class QuickClient:
+    """The `stat` and `listdir` of :class:`~filegrid.Grid`, for commands that must start fast."""
 
     def __init__(self, invocation: Invocation) -> None:
         self._invocation = invocation
         self._grid: Grid | None = None
-        self._questions: Questions | None = None
+        self._connection: LeaderConnection | None = None
         if not invocation.trace:
-            with suppress(Unusual):
-                self._questions = Questions(
+            with suppress(NeedsFullClient):
+                self._connection = LeaderConnection(
                     config_file(invocation.grid), invocation.timeout_seconds
                 )
 
-    def __enter__(self) -> Glance:
+    def __enter__(self) -> QuickClient:
         return self
 
     def __exit__(
@@ -50,23 +50,23 @@ class Glance:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        if self._questions is not None:
-            self._questions.close()
+        if self._connection is not None:
+            self._connection.close()
         if self._grid is not None:
             self._grid.close()
 
     def client(self) -> Grid:
-        """For all else; from now on it also looks."""
+        """Return the full client, which from now on also serves this object's requests."""
         from filegrid.cli.common.connection import open_grid
 
         self._grid = self._grid or open_grid(self._invocation)
         return self._grid
 
     def stat(self, path: str) -> Stat:
-        """:raises NoSuchPath: where nothing has this path."""
+        """Return the metadata of `path`, raising NoSuchPath if it does not exist."""
         try:
             node = self._ask(STAT, field(PATH, path), NODE)
-        except Unusual:
+        except NeedsFullClient:
             return self.client().stat(path)
         from filegrid.client.stat import Stat
         from filegrid.protocol.wire.values_pb2 import Node
@@ -74,13 +74,13 @@ class Glance:
         return Stat.from_wire(Node.FromString(node))
 
     def names(self, path: str) -> Iterator[str]:
-        """Those of :meth:`listdir`, of which nothing else is read."""
+        """Yield the names in a folder without decoding the rest of their metadata."""
         after: str | None = ""
         while after is not None:
             try:
                 listing = self._ask(LIST, list_request(path, after), LISTING)
-            except Unusual:
-                self.client()  # or the same question would be tried again
+            except NeedsFullClient:
+                self.client()  # so that the quick connection is not tried again
                 yield from (entry.name for entry in self.listdir(path, after))
                 return
             page = [name.removesuffix("/") for name in names(listing)]
@@ -88,16 +88,16 @@ class Glance:
             after = page[-1] if first(listing, MORE) and page else None
 
     def listdir(self, path: str, after: str | None = "") -> Iterator[Stat]:
-        """What is in a folder, in the byte order of the names; those greater than `after`."""
+        """Yield the entries of a folder whose names sort after `after`, in byte order."""
         while after is not None:
             page, after = self._page(path, after)
             yield from page
 
     def _page(self, path: str, after: str) -> tuple[list[Stat], str | None]:
-        """As :meth:`~filegrid.client.namespace.Names.list_page`."""
+        """Return one page of a listing, and the name after which the next page starts, if any."""
         try:
             found = self._ask(LIST, list_request(path, after), LISTING)
-        except Unusual:
+        except NeedsFullClient:
             grid = self.client()
             return grid.runner.run(lambda: grid.client.list_page(path, after))
         from filegrid.client.stat import Stat
@@ -108,6 +108,6 @@ class Glance:
         return page, page[-1].name if listing.more and page else None
 
     def _ask(self, request: int, wanted: bytes, answer: int) -> bytes:
-        if self._questions is None or self._grid is not None:
-            raise Unusual
-        return self._questions.ask(request, wanted, answer)
+        if self._connection is None or self._grid is not None:
+            raise NeedsFullClient
+        return self._connection.ask(request, wanted, answer)

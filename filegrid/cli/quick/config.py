@@ -10,7 +10,7 @@ from typing import Any
 
 
 def config_file(grid: str | None) -> str:
-    """As `filegrid.config.client.find_client_config`."""
+    """Return the path of the client's configuration, searching where the full client searches."""
     told = grid or os.environ.get("FILEGRID_GRID")
     if not told and os.path.exists("grid.toml"):
         return "grid.toml"
@@ -18,7 +18,7 @@ def config_file(grid: str | None) -> str:
 
 
 def settings(file: str) -> tuple[dict[str, Any], dict[str, str]]:
-    """What a client's configuration says, and where the files of its section `tls` are."""
+    """Return the parsed configuration, and the paths of the files in its `tls` section."""
     toml = import_module("tomllib" if sys.version_info >= (3, 11) else "tomli")
     config = toml.loads(text_of(file))
     here = os.path.dirname(file)
@@ -28,5 +28,5 @@ def settings(file: str) -> tuple[dict[str, Any], dict[str, str]]:
 
 
 def text_of(file: str) -> str:
-    with open(file, encoding="utf-8-sig") as opened:  # as some editors begin it
+    with open(file, encoding="utf-8-sig") as opened:  # some editors write a byte order mark
         return opened.read()

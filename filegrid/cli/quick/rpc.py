@@ -1,10 +1,8 @@
-"""Questions to the leading head by one blocking socket, for commands that end with the answer.
+"""Send read-only requests to the leader over one blocking socket.
 
-To import Twisted and the whole client takes several times as long as `filegrid ls` has to, and
-protobuf alone half as long. Only Python's own TLS is needed here, and the few bytes of the protocol
-that :mod:`filegrid.cli.complete` knows; the rules by which a head is judged are the client's. What
-this does not know to handle it leaves to the client, which then asks anew: so nothing is changed
-this way, and a question waits no longer than :data:`PATIENCE_SECONDS`.
+Heads are authenticated by the same rules as in the full client. Any case that this module cannot
+handle raises :class:`NeedsFullClient`, and the caller repeats the request with the full client.
+Requests must therefore be idempotent.
 """
 
 from __future__ import annotations
@@ -34,96 +32,101 @@ from filegrid.cli.quick.wire import (
 from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import Blame, GridError, from_fault
 
-PATIENCE_SECONDS = 1.0
-"""A head that leads and has work to do answers within this; the client waits for others."""
+TIMEOUT_SECONDS = 1.0
+"""The limit for one request. A busy leader answers sooner; after this the full client takes
+over.
+"""
 
 CONNECT_SECONDS = 0.25
-"""The client dials all heads at once: one whose machine is away holds this up no longer."""
+"""The limit for connecting to one head, so that an unreachable one leaves time for the others."""
 
 LONG_VALID_SECONDS = 8 * 86400
-"""A certificate that ends sooner is the client's to tell of and to renew, as is one in the last
-part of its life."""
+"""The minimum remaining life of the certificate. The full client warns about and renews one that
+expires sooner, or that is in the last 40 % of its life.
+"""
 
 _LAST_PART = 0.4
 
 _MONTHS = "JanFebMarAprMayJunJulAugSepOctNovDec"
 
 MAX_REPLY_BYTES = 4 * 1024 * 1024
-"""As :data:`filegrid.protocol.frames.MAX_CONTROL_BYTES`."""
+"""A copy of :data:`filegrid.protocol.frames.MAX_CONTROL_BYTES`."""
 
 BLOCK_BYTES = 64 * 1024
 MAX_CHUNK_BYTES = 1024**3
-"""As :mod:`filegrid.config.client` has them."""
+"""Copies of the chunk size limits in :mod:`filegrid.config.client`."""
 
 Address: TypeAlias = tuple[str, int]
 """Host and port."""
 
 
-class Unusual(Exception):
-    """The client has to ask."""
+class NeedsFullClient(Exception):
+    """The quick client cannot handle this case; the caller must use the full client."""
 
 
-class Questions:
-    """One after the other, to the head that leads.
+class LeaderConnection:
+    """A connection to the leading head that carries one request at a time.
 
     :param config: the client's configuration file.
-    :param timeout_seconds: that the client would wait; None for what is configured.
-    :raises Unusual: where the client has something to say of it, or of the certificate.
+    :param timeout_seconds: the full client's timeout; None uses the configured one.
+    :param strict: also refuse an invalid configuration or a certificate that expires soon, so that
+        the full client reports them.
+    :raises Unusual: if the configuration or the certificate cannot be used.
     """
 
     def __init__(
         self, config: str, timeout_seconds: float | None = None, *, strict: bool = True
     ) -> None:
         try:
-            said, tls = settings(config)
-            # In ssl's own tests since Python 2.6; nothing else of the standard library reads one.
+            parsed, tls = settings(config)
+            # A private function, stable since Python 2.6: nothing public parses a certificate.
             own = ssl._ssl._test_decode_cert(tls["certificate"])  # type: ignore[attr-defined]
-            grid, holder = f"filegrid://{said['grid']['id']}/", _holder(own)
-            if strict and not _is_plain(said):
+            grid, holder = f"filegrid://{parsed['grid']['id']}/", _holder(own)
+            if strict and not _is_plain(parsed):
                 _check(config)
-            if not holder.startswith(grid) or (strict and not _lasts(own)):
-                raise Unusual
+            if not holder.startswith(grid) or (strict and not _is_long_valid(own)):
+                raise NeedsFullClient
             self._hello = framed(hello(holder))
             self._heads_begin = f"{grid}head/"
-            self._known_heads = KnownHeads.beside(config, said["grid"]["id"])
-            heads = [*said["grid"]["heads"], *self._known_heads.addresses]
+            self._known_heads = KnownHeads.beside(config, parsed["grid"]["id"])
+            heads = [*parsed["grid"]["heads"], *self._known_heads.addresses]
             self._heads = list(dict.fromkeys(map(_address, heads)))
             self._context = _context(tls["certificate"], tls["authority"])
-            wanted_seconds = timeout_seconds or said.get("client", {}).get("timeout_seconds", 30)
-            self._patience_seconds = min(PATIENCE_SECONDS, wanted_seconds / 2)
+            wanted_seconds = timeout_seconds or parsed.get("client", {}).get("timeout_seconds", 30)
+            self._timeout_seconds = min(TIMEOUT_SECONDS, wanted_seconds / 2)
         except (GridError, OSError, ValueError, LookupError, TypeError, AttributeError) as error:
-            raise Unusual from error
+            raise NeedsFullClient from error
         self._link: ssl.SSLSocket | None = None
 
     def ask(self, request: int, wanted: bytes, answer: int) -> bytes:
-        """What the leader answers.
+        """Send a request to the leader and return the encoded reply.
 
-        :param request: the field of a call that asks, with `wanted` as its content.
-        :param answer: the field of a reply that answers.
-        :raises GridError: what the leader has against the request.
-        :raises Unusual: where no head gave an answer for good.
+        :param request: the number of the call's field that holds the encoded message `wanted`.
+        :param answer: the number of the reply's field to return.
+        :raises GridError: if the leader rejects the request.
+        :raises Unusual: if no head gives a final answer in time.
         """
-        deadline_at = time.monotonic() + self._patience_seconds
-        question = framed(call(request, wanted, self._patience_seconds))
+        deadline_at = time.monotonic() + self._timeout_seconds
+        frame_out = framed(call(request, wanted, self._timeout_seconds))
         for _ in range(2 * len(self._heads)):
             fault, leader = b"", None
             try:
-                reply = self._exchange(question, deadline_at)
+                reply = self._exchange(frame_out, deadline_at)
                 found: bytes | None = first(reply, answer)
                 if found is not None:
                     return found
                 fault = first(reply, FAULT) or b""
-                if said := first(fault, LEADER):
-                    leader = _address(said.decode())
+                if parsed := first(fault, LEADER):
+                    leader = _address(parsed.decode())
             except (OSError, ValueError, LookupError):
-                pass  # the client finds out what it was
+                pass  # the full client diagnoses the failure
             if fault and not leader:
-                _judge(fault)
+                _raise_caller_error(fault)
             self.close()
             if time.monotonic() > deadline_at:
                 break
             self._ask_next(leader)
-        raise Unusual
+        raise NeedsFullClient
 
     def close(self) -> None:
         if self._link is not None:
@@ -131,20 +134,25 @@ class Questions:
             self._link = None
 
     def _ask_next(self, leader: Address | None) -> None:
-        """The leader, where the last one knew it, or another head."""
+        """Choose the next head to try: the leader if the last head named it, otherwise another
+        one.
+        """
         last, *others = self._heads
-        if leader:  # it may have come to the grid since
+        if leader:  # it may be newer than the configuration
             others = [leader, *(one for one in others if one != leader)]
         self._heads = [*others, last]
 
-    def _exchange(self, question: bytes, deadline_at: float) -> bytes:
-        """:raises OSError, ValueError: where there is no reply."""
+    def _exchange(self, frame_out: bytes, deadline_at: float) -> bytes:
+        """Send one frame to the current head and return its reply.
+
+        :raises OSError, ValueError: if no valid reply arrives.
+        """
         if self._link is None:
             self._link = self._connect(self._heads[0], deadline_at)
-            question = self._hello + question
+            frame_out = self._hello + frame_out
         self._link.settimeout(_left(deadline_at))
-        self._link.sendall(question)
-        while True:  # its own hello comes first
+        self._link.sendall(frame_out)
+        while True:  # the head's HELLO comes first
             length = int.from_bytes(_receive(self._link, 4, deadline_at), "big")
             if length > MAX_REPLY_BYTES:
                 raise ValueError
@@ -167,12 +175,12 @@ class Questions:
         link = self._context.wrap_socket(plain)
         if not _holder(link.getpeercert() or {}).startswith(self._heads_begin):
             link.close()
-            raise Unusual
+            raise NeedsFullClient
         return link
 
 
 def _is_plain(config: dict[str, Any]) -> bool:
-    """Whether it says no more than `filegrid up` and `filegrid join` write."""
+    """Return whether the configuration has only the keys that `up` and `join` write."""
     chunk_bytes = config["grid"].get("chunk_bytes", BLOCK_BYTES)
     return (
         config.keys() == {"grid", "tls"}
@@ -184,9 +192,9 @@ def _is_plain(config: dict[str, Any]) -> bool:
 
 
 def _check(config: str) -> None:
-    """With all rules, which take as long to load as protobuf, on which they rest.
+    """Validate the configuration with the full schema, which is slow to import.
 
-    :raises GridError: of which the client tells.
+    :raises GridError: if the configuration is invalid.
     """
     from pathlib import Path
 
@@ -195,15 +203,16 @@ def _check(config: str) -> None:
     load_client(Path(config))
 
 
-def _lasts(certificate: dict[str, Any]) -> bool:
+def _is_long_valid(certificate: dict[str, Any]) -> bool:
     first_at, last_at = (_seconds_of(certificate[key]) for key in ("notBefore", "notAfter"))
     least_seconds = max(LONG_VALID_SECONDS, _LAST_PART * (last_at - first_at))
     return first_at <= time.time() <= last_at - least_seconds
 
 
 def _seconds_of(text: str) -> float:
-    """Of ``Jan  5 09:34:43 2018 GMT``, as :func:`ssl.cert_time_to_seconds`, which loads Python's
-    parser of dates for it."""
+    """Convert a time such as ``Jan  5 09:34:43 2018 GMT`` to Unix time.
+    :func:`ssl.cert_time_to_seconds` does the same, but imports Python's slow date parser.
+    """
     month, day, clock, year, _ = text.split()
     number = _MONTHS.index(month) // 3 + 1
     hour, minute, second = (int(part) for part in clock.split(":"))
@@ -212,15 +221,17 @@ def _seconds_of(text: str) -> float:
 
 
 def _address(text: str) -> Address:
-    """:raises ValueError: where it is none."""
+    """Parse ``HOST:PORT``, raising ValueError if it is malformed."""
     host, _, port = text.rpartition(":")
     if not host or int(port) > 65535:
         raise ValueError
     return host.strip("[]"), int(port)
 
 
-def _judge(fault: bytes) -> None:
-    """:raises GridError: where nobody but the caller can mend it."""
+def _raise_caller_error(fault: bytes) -> None:
+    """Raise the error encoded in `fault` if it is the caller's, because a retry cannot help
+    then.
+    """
     from filegrid.protocol.wire.values_pb2 import Fault
 
     error = from_fault(Fault.FromString(fault))
@@ -229,7 +240,9 @@ def _judge(fault: bytes) -> None:
 
 
 def _receive(link: ssl.SSLSocket, length: int, deadline_at: float) -> bytes:
-    """:raises OSError: where not all of it comes, or not in time."""
+    """Read exactly `length` bytes, raising OSError if the connection ends or the deadline
+    passes.
+    """
     data = bytearray()
     while len(data) < length:
         link.settimeout(_left(deadline_at))
@@ -241,7 +254,7 @@ def _receive(link: ssl.SSLSocket, length: int, deadline_at: float) -> bytes:
 
 
 def _left(deadline_at: float) -> float:
-    """:raises TimeoutError: where nothing is left."""
+    """Return the seconds until the deadline, raising TimeoutError if it has passed."""
     left_seconds = deadline_at - time.monotonic()
     if left_seconds <= 0:
         raise TimeoutError
@@ -249,13 +262,13 @@ def _left(deadline_at: float) -> float:
 
 
 def _dial(head: Address, deadline_at: float) -> socket:
-    """Beside this thread: the system may look for a host for half a minute, and hears no Ctrl-C.
+    """Connect to a head in another thread, because a DNS lookup can block Ctrl-C for 30 seconds.
 
-    :raises TimeoutError: where it cannot be reached, or not in time.
+    :raises TimeoutError: if the head cannot be reached in time.
     """
     made: list[socket] = []
     host, port = head
-    name: Any = host.encode() if host.isascii() else host  # text would load IDNA
+    name: Any = host.encode() if host.isascii() else host  # a str would import the IDNA codec
 
     def dial() -> None:
         with suppress(OSError, ValueError):
@@ -270,23 +283,23 @@ def _dial(head: Address, deadline_at: float) -> socket:
 
 
 def _context(certificate: str, authority: str) -> ssl.SSLContext:
-    """As :func:`filegrid.net.pki.credentials.make_context` makes it."""
+    """Build a TLS context equivalent to the one that the full client uses."""
     with open(authority, encoding="ascii", errors="ignore") as file:
-        trusted = file.read()  # around it may stand anything
+        trusted = file.read()  # text around the PEM block may be in any encoding
     if trusted.count(ssl.PEM_HEADER) != 1:
-        raise ValueError("the client takes the first certificate alone")
+        raise ValueError("the authority file must contain exactly one certificate")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_3
-    context.check_hostname = False  # who it is stands in a URI
+    context.check_hostname = False  # the peer's identity is a URI, checked after the handshake
     context.load_verify_locations(cadata=trusted)
-    context.load_cert_chain(certificate, password="")  # nobody is asked for one
+    context.load_cert_chain(certificate, password="")  # never prompt for a password
     return context
 
 
 def _holder(certificate: Mapping[str, Any]) -> str:
-    """The one address in it.
+    """Return the identity URI of a certificate.
 
-    :raises ValueError: where there is none, or more than one.
+    :raises ValueError: unless the certificate has exactly one URI.
     """
     (uri,) = [name for kind, name in certificate.get("subjectAltName", ()) if kind == "URI"]
     return str(uri)

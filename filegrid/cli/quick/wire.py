@@ -22,7 +22,7 @@ MAX_NAMES = 1000
 
 
 def field(number: int, value: int | str | bytes) -> bytes:
-    """As protobuf writes it: https://protobuf.dev/programming-guides/encoding/"""
+    """Encode one protobuf field: https://protobuf.dev/programming-guides/encoding/"""
     if isinstance(value, int):
         return varint(number << 3) + varint(value)
     data = value.encode() if isinstance(value, str) else value
@@ -38,7 +38,7 @@ def varint(number: int) -> bytes:
 
 
 def fields(data: bytes) -> Iterator[tuple[int, int | bytes]]:
-    """What a message says, in order; fixed numbers are of no interest."""
+    """Yield the number and value of each field in a message, skipping fixed-width fields."""
     at = 0
 
     def number() -> int:
@@ -69,15 +69,15 @@ def first(data: bytes, number: int) -> Any:
 
 
 def hello(holder: str) -> bytes:
-    """:param holder: the address in our certificate."""
+    """Encode the HELLO frame for `holder`, the identity URI in the client's certificate."""
     grid, role, name = holder.removeprefix("filegrid://").split("/")
     said = field(VERSION, 1) + field(GRID, grid) + field(ROLE, ROLES[role]) + field(NAME, name)
     return field(HELLO, said + field(WANTS_HEADS, 1))
 
 
-def call(request: int, wanted: bytes, patience_seconds: float) -> bytes:
-    """:param request: its field, of which `wanted` is the content."""
-    timeout_ms = round(patience_seconds * 1000)
+def call(request: int, wanted: bytes, timeout_seconds: float) -> bytes:
+    """Encode a call frame whose field number `request` holds the encoded message `wanted`."""
+    timeout_ms = round(timeout_seconds * 1000)
     return field(CALL, field(CALL_ID, 1) + field(TIMEOUT, timeout_ms) + field(request, wanted))
 
 
