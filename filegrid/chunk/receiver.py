@@ -16,7 +16,7 @@ from filegrid.chunk.small_writer import Writer
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import DeadlineExceeded, GridError, IntegrityError
 from filegrid.model import Chunk, ChunkId, Digest
-from filegrid.net.rpc.calls import Exchange
+from filegrid.net.rpc.exchange import Exchange
 from filegrid.net.rpc.flow_control import Brake, Lever, Signal
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import claimed, shielded

@@ -32,8 +32,9 @@ from filegrid.errors import (
 )
 from filegrid.model import BLOCK_BYTES, CHUNK_SERVERS, CLIENTS, HEADS, Address, Chunk, ChunkId, Role
 from filegrid.net.chunks.write import max_silence_seconds
-from filegrid.net.rpc.calls import Caller, Exchange, answers, expect
+from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.exchange import Exchange, expect
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import claimed, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire

@@ -26,7 +26,7 @@ import sys, ssl
 needed = set(sys.modules)
 from filegrid.cli import main
 from filegrid.cli.quick import rpc
-rpc.PATIENCE_SECONDS = rpc.CONNECT_SECONDS = 15.0  # this machine may have other work
+rpc.TIMEOUT_SECONDS = rpc.CONNECT_SECONDS = 15.0  # this machine may have other work
 main.run(["--grid", sys.argv[1], "ls", "/"])
 print(*sys.modules.keys() - needed)
 """

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli import complete
 from filegrid.config.known_heads import KnownHeads
 
 
@@ -25,7 +24,6 @@ class KnownHeadsTests(SynchronousTestCase):
 
     def assertRemembered(self, addresses):
         self.assertEqual(self.load().addresses, addresses)
-        self.assertEqual(complete.known_heads(str(self.config), "g"), addresses)
 
     def test_latest_list_replaces_the_previous_one(self):
         self.assertRemembered([])

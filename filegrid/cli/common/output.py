@@ -1,7 +1,4 @@
-"""What all commands share: the grid that is meant, what they print, how they end.
-
-Click is loaded where it is used: :mod:`filegrid.cli.plain_ls` does without.
-"""
+"""What all commands share: the grid that is meant, what they print, how they end."""
 
 from __future__ import annotations
 
@@ -14,6 +11,8 @@ import sys
 from importlib import import_module
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, BinaryIO, TextIO
+
+import click
 
 from filegrid.errors import GridError, InvalidRequest, one_line, printable
 
@@ -49,8 +48,6 @@ class Invocation(SimpleNamespace):
     @classmethod
     def current(cls) -> Invocation:
         """Of the command that click runs."""
-        import click
-
         return click.get_current_context().find_object(cls) or cls()
 
     def config_file(self) -> Path:
@@ -68,8 +65,6 @@ def connect(config: Path, timeout_seconds: float) -> Any:
 def print_json(document: object) -> None:
     """One JSON document on standard output."""
     import json
-
-    import click
 
     text = json.dumps(document, ensure_ascii=not takes_all(sys.stdout), indent=2)
     click.echo(_FOREIGN.sub(lambda found: f"\\u{ord(found[0]):04x}", text))
@@ -97,8 +92,6 @@ def standard_input() -> BinaryIO:
 
 def note(text: str) -> None:
     """Something for a person, beside what was asked for: on standard error."""
-    import click
-
     click.echo(text, err=True)
 
 

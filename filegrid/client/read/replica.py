@@ -7,7 +7,7 @@ from filegrid.errors import GridError, MalformedFrame
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, blocks_in
 from filegrid.net.chunks.read import SILENCE_SECONDS
-from filegrid.net.rpc.calls import Exchange
+from filegrid.net.rpc.exchange import Exchange
 from filegrid.net.rpc.flow_control import Brake, Signal
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.connection import DataReceived

@@ -27,7 +27,7 @@ from filegrid.errors import (
 )
 from filegrid.levels import known_by
 from filegrid.model import Address, Identity
-from filegrid.net.rpc.calls import Answer, expect
+from filegrid.net.rpc.exchange import Answer, expect
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import head_pb2

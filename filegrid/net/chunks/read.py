@@ -7,8 +7,8 @@ from collections.abc import Callable, Sequence
 from filegrid.errors import GridError, MalformedFrame, from_fault
 from filegrid.levels import Level, known_by
 from filegrid.model import Address, Chunk, ChunkId
-from filegrid.net.rpc.calls import expect
 from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.exchange import expect
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire import chunk_pb2 as wire
 

@@ -10,8 +10,8 @@ from twisted.python.failure import Failure
 from filegrid.errors import Cancelled, GridError
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Digest
-from filegrid.net.rpc.calls import Exchange, expect
 from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.exchange import Exchange, expect
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable
 
 from filegrid.errors import GridError, from_fault
 from filegrid.model import Address, ChunkId
-from filegrid.net.rpc.calls import expect
 from filegrid.net.rpc.dial import DataPool
+from filegrid.net.rpc.exchange import expect
 from filegrid.protocol.wire import chunk_pb2 as wire
 
 MAX_CHUNKS = 128

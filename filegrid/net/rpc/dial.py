@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from typing import TypeVar
 
 from google.protobuf.message import Message
@@ -15,7 +16,9 @@ from twisted.python.failure import Failure
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Address, Identity, Role
 from filegrid.net.rpc.admission import AcceptedLink, Door
-from filegrid.net.rpc.calls import Answer, NoService, Service
+from filegrid.net.rpc.calls import NoService, Service
+from filegrid.net.rpc.dispatch import Answering
+from filegrid.net.rpc.exchange import Answer
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.wire import frame_pb2 as wire
@@ -63,8 +66,7 @@ def acceptor(
             clock=runtime.clock,
             hello=hello(),
             peer=peer,
-            service=service,
-            tracer=runtime.tracer,
+            dispatcher=partial(Answering, service=service, tracer=runtime.tracer),
         )
         link.door = door
         link.up.addErrback(_refused, link)
@@ -113,8 +115,7 @@ async def dial(
             clock=runtime.clock,
             hello=hello,
             peer=peer,
-            service=answering,
-            tracer=runtime.tracer,
+            dispatcher=partial(Answering, service=answering, tracer=runtime.tracer),
         )
         return _watched(runtime, link)
 

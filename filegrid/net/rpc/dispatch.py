@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
-
 from google.protobuf.message import Message
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
@@ -11,20 +9,14 @@ from twisted.logger import Logger
 from filegrid.errors import Cancelled, GridError, InternalError, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.monitoring.tracer import Tracer
-from filegrid.net.rpc.calls import Caller, Method, Service, Sink
+from filegrid.net.rpc.calls import Caller, Method, Service
+from filegrid.net.rpc.exchange import Sink
+from filegrid.net.rpc.link import Link, Reply
 from filegrid.net.tasks import begun
 from filegrid.protocol.connection import CallReceived, DataReceived
-from filegrid.protocol.wire.trace_pb2 import Spent
 from filegrid.trace import Trace, enter, leave
 
-if TYPE_CHECKING:
-    from filegrid.net.rpc.link import Link
-
 _log = Logger()
-
-
-class Reply(Protocol):
-    def __call__(self, call_id: int, outcome: Message | GridError, spent: Spent | None) -> None: ...
 
 
 class Answering:
@@ -33,9 +25,11 @@ class Answering:
     :param reply: sends the outcome of a call.
     """
 
-    def __init__(self, link: Link, service: Service, reply: Reply, tracer: Tracer) -> None:
+    def __init__(
+        self, link: Link, reply: Reply, *, service: Service, tracer: Tracer | None = None
+    ) -> None:
         self._link = link
-        self._tracer = tracer
+        self._tracer = tracer or Tracer()
         self._service = service
         self._reply = reply
         self._working: dict[int, Deferred[None]] = {}
@@ -43,6 +37,12 @@ class Answering:
 
     def __len__(self) -> int:
         return len(self._working)
+
+    def link_up(self) -> None:
+        self._service.link_up(self._link)
+
+    def link_down(self, error: GridError) -> None:
+        self._service.link_down(self._link, error)
 
     def begin(self, event: CallReceived) -> None:
         call, trace = event.call, None

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, Protocol
 
 from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
@@ -21,9 +21,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import Busy, DeadlineExceeded, GridError, Unavailable
 from filegrid.model import CLIENTS, Identity
-from filegrid.monitoring.tracer import Tracer
-from filegrid.net.rpc.calls import Answer, Exchange, Service, Sink, Way, expect
-from filegrid.net.rpc.dispatch import Answering
+from filegrid.net.rpc.exchange import Answer, Exchange, Sink, Way, expect
 from filegrid.net.rpc.flow_control import Gate
 from filegrid.net.rpc.keepalive import CALL_TURN_SECONDS, TURN_SECONDS, Pulse
 from filegrid.net.rpc.outbox import Outbox
@@ -69,13 +67,31 @@ _CLIENTS = frozenset(ROLE_ON_WIRE[role] for role in CLIENTS)
 _log = Logger()
 
 
+class Reply(Protocol):
+    def __call__(self, call_id: int, outcome: Message | GridError, spent: Spent | None) -> None: ...
+
+
+class CallHandler(Protocol):
+    """The receiver of a link's incoming calls; :mod:`filegrid.net.rpc.dispatch` implements it."""
+
+    def __len__(self) -> int: ...
+    @property
+    def held(self) -> bool: ...
+    def link_up(self) -> None: ...
+    def link_down(self, error: GridError) -> None: ...
+    def begin(self, event: CallReceived) -> None: ...
+    def receive_into(self, call_id: int, sink: Sink) -> None: ...
+    def data_received(self, data: DataReceived) -> None: ...
+    def cancel(self, call_id: int) -> None: ...
+    def end(self, error: GridError) -> None: ...
+
+
 class Link(TwistedProtocol):
     """A connection as both ends use it, from its first byte to its last.
 
     :param hello: what this end says of itself; asked for when the connection is made.
     :param peer: who the other end is, by its certificate.
-    :param service: what answers the peer's calls.
-    :param tracer: of this node, which is told how long that takes.
+    :param dispatcher: builds the handler of the peer's calls.
     :ivar up: fires with the peer's HELLO, or with the reason why it never came.
     :ivar gate: closed while the transport's buffer is full.
     :ivar on_end: called once, when no calls can be made on it any more.
@@ -90,8 +106,7 @@ class Link(TwistedProtocol):
         clock: IReactorTime,
         hello: wire.Hello,
         peer: Identity,
-        service: Service,
-        tracer: Tracer | None = None,
+        dispatcher: Callable[[Link, Reply], CallHandler],
     ) -> None:
         self.clock = clock
         self.peer = peer
@@ -99,12 +114,11 @@ class Link(TwistedProtocol):
         self.up: Deferred[wire.Hello] = Deferred()
         self.gate = Gate()
         self.keeps_received = plane is Plane.DATA  # bodies are views of it; headers are not
-        self._service = service
         self._protocol = Connection(plane, hello, peer)
         self._outbox = Outbox(clock, self._protocol.bytes_to_send, self._write)
         way = self._way if hello.role in _CLIENTS else None
         self._exchanges = Exchanges(clock, peer, self.forget, way)
-        self._answering = Answering(self, service, self._reply, tracer or Tracer())
+        self._answering = dispatcher(self, self._reply)
         self._hello_timer: IDelayedCall | None = None
         self._abort_timer: IDelayedCall | None = None
         self._pulse = Pulse(
@@ -367,7 +381,7 @@ class Link(TwistedProtocol):
             self._hello_timer = None
         self._shows_life = self._plane is Plane.DATA and event.hello.shows_life
         self._pulse.start()
-        self._service.link_up(self)
+        self._answering.link_up()
         self.up.callback(event.hello)
 
     def _on_call(self, event: CallReceived) -> None:
@@ -447,7 +461,7 @@ class Link(TwistedProtocol):
         self._exchanges.end(error)
         self._answering.end(error)
         if self.up.called:
-            self._service.link_down(self, error)
+            self._answering.link_down(error)
         else:
             self.up.errback(Failure(error))
 

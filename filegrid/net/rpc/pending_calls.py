@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.model import Identity
-from filegrid.net.rpc.calls import Exchange, Sink, Way
+from filegrid.net.rpc.exchange import Exchange, Sink, Way
 
 MOVING_SECONDS = 0.5
 """On a way that is not cut something moves within this time."""

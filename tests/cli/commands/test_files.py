@@ -277,8 +277,8 @@ class Names(CommandCase):
         self.assertRegex(lines[2], r"^-  3 +5 \d{4}-\d\d-\d\d \d\d:\d\d:\d\d f$")
         self.assertIn(" 5 bytes ", self.do("ls", "-lh", "/d"))
 
-    def test_plain_ls(self) -> None:
-        """It says and ends the same without options, where click is left out."""
+    def test_ls_ignores_timeout(self) -> None:
+        """`ls` gives the same output and exit code with and without a shared option."""
         paths = ("/d", "/d/", "/d/f", "/d/f/g", "/none", "//", "d", "--grid")
         for words in ([], ["/d", "/d"], *([path] for path in paths)):
             self.assertEqual(self.result("ls", *words), self.result("ls", "--timeout", 30, *words))

@@ -16,7 +16,7 @@ from filegrid.client.write import batches
 from filegrid.errors import IntegrityError, InvalidRequest, NoSpace, Unavailable, from_fault
 from filegrid.model import Address, Chunk, ChunkId, Digest, Role, digest_over
 from filegrid.net.chunks import write_batch
-from filegrid.net.rpc.calls import expect
+from filegrid.net.rpc.exchange import expect
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done

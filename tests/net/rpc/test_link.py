@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Mapping
+from functools import partial
 
 from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
@@ -26,7 +27,9 @@ from filegrid.errors import (
 )
 from filegrid.model import Address, Identity, Role
 from filegrid.net.rpc import link
-from filegrid.net.rpc.calls import Caller, Exchange, Method
+from filegrid.net.rpc.calls import Caller, Method
+from filegrid.net.rpc.dispatch import Answering
+from filegrid.net.rpc.exchange import Exchange
 from filegrid.net.rpc.link import HELLO_SECONDS, STALL_SECONDS, Link
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.frames import FrameDecoder, Plane
@@ -102,7 +105,13 @@ class LinkCase(SynchronousTestCase):
         self.pass_time(0.1)
 
     def make_link(self, ours: Identity, peer: Identity, service: Answers) -> Link:
-        link = Link(self.plane, clock=self.clock, hello=hello_of(ours), peer=peer, service=service)
+        link = Link(
+            self.plane,
+            clock=self.clock,
+            hello=hello_of(ours),
+            peer=peer,
+            dispatcher=partial(Answering, service=service),
+        )
         link.up.addErrback(lambda _: None)
         return link
 
@@ -333,7 +342,7 @@ class BareCase(SynchronousTestCase):
             clock=self.clock,
             hello=hello_of(HEAD),
             peer=CLIENT,
-            service=self.service,
+            dispatcher=partial(Answering, service=self.service),
         )
         self.transport = StringTransport()
         self.up = self.link.up

@@ -1,0 +1,176 @@
+"""One outgoing call: its deadline, the data that it sends and receives, and its reply."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, Protocol, TypeVar
+
+from google.protobuf.message import Message
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
+
+from filegrid.errors import Cancelled, GridError, MalformedFrame
+from filegrid.model import Identity
+from filegrid.protocol.connection import DataReceived, Written
+from filegrid.protocol.wire import frame_pb2 as wire
+from filegrid.trace import Trace
+
+SLOW_SECONDS = 0.01
+"""Of calls that took less nobody tells where the time went, unless he is asked to."""
+
+Answer = TypeVar("Answer", bound=Message)
+
+REQUEST_FIELDS = {
+    field.message_type.full_name: field.name
+    for field in wire.Call.DESCRIPTOR.oneofs_by_name["request"].fields
+    if field.message_type is not None
+}
+"""The name of the field in a Call for each request type."""
+
+
+class Channel(Protocol):
+    """The part of a link that an outgoing call uses."""
+
+    clock: IReactorTime
+    peer: Identity
+
+    def send_data(
+        self,
+        call_id: int,
+        body: bytes | memoryview | Sequence[memoryview],
+        *,
+        section: wire.Data.Section.ValueType,
+        last: bool,
+        digest: bytes,
+    ) -> None: ...
+
+    async def drained(self) -> None: ...
+
+    def forget(self, exchange: Exchange) -> None: ...
+
+
+class Sink(Protocol):
+    """Takes the bytes of one transfer as they come."""
+
+    def data_received(self, data: DataReceived) -> None: ...
+
+    @property
+    def held(self) -> bool:
+        """Whether nothing can come, as we hold the sender ourselves."""
+
+    def data_lost(self, error: GridError) -> None:
+        """The transfer ends before its last frame."""
+
+
+class Way(NamedTuple):
+    """How far all is that was written to a link, in bytes from its beginning on."""
+
+    written: int
+    taken: int
+    """By the peer."""
+    received: int
+    """From the peer, also where it is not whole yet."""
+    answers: int
+    """That have come."""
+
+
+class Exchange:
+    """One call of ours that is under way.
+
+    :param trace: of the request for which it is; where that has not ended by then, it learns how
+        long the call took.
+    :ivar answer: fires with the peer's answer or the error, at the latest after the timeout; on a
+        transfer the timeout is of silence: every piece that moves puts it off.
+    :ivar deadline_at: when the link ends it.
+    :ivar way: as it was when the link looked last; None where something has moved here since.
+    """
+
+    __slots__ = ("_began_at", "_link", "_request", "_trace",
+                 "answer", "call_id", "deadline_at", "sink", "timeout_seconds", "way")  # fmt: skip
+
+    def __init__(
+        self,
+        link: Channel,
+        call_id: int,
+        timeout_seconds: float,
+        sink: Sink | None,
+        trace: Trace | None,
+        request: Message | Written,
+    ) -> None:
+        self._trace = trace
+        self._request = request.DESCRIPTOR
+        self._link = link
+        self.timeout_seconds = timeout_seconds
+        self._began_at = link.clock.seconds()
+        self.deadline_at = self._began_at + timeout_seconds
+        self.way: Way | None = None
+        self.call_id = call_id
+        self.sink = sink
+        self.answer: Deferred[Message] = Deferred(self._cancelled)
+
+    async def send(
+        self,
+        body: bytes | memoryview = b"",
+        *,
+        section: wire.Data.Section.ValueType = wire.Data.SECTION_CONTENT,
+        last: bool = False,
+        digest: bytes = b"",
+    ) -> None:
+        """Send a piece of the transfer, then wait until the transport takes more."""
+        self.write(body, section=section, last=last, digest=digest)
+        await self._link.drained()
+        self.touch()
+
+    def write(
+        self,
+        body: bytes | memoryview | Sequence[memoryview] = b"",
+        *,
+        section: wire.Data.Section.ValueType = wire.Data.SECTION_CONTENT,
+        last: bool = False,
+        digest: bytes = b"",
+    ) -> None:
+        """Send a piece without waiting; the caller minds the transport's flow."""
+        self._link.send_data(self.call_id, body, section=section, last=last, digest=digest)
+        self.touch()
+
+    def touch(self) -> None:
+        self.way = None
+        self.deadline_at = self._link.clock.seconds() + self.timeout_seconds
+
+    def finish(self, outcome: Message | GridError, reply: wire.Reply | None = None) -> None:
+        """:param reply: in which it came, if one did."""
+        if self.answer.called:
+            return
+        if self._trace is not None and not self._trace.over:
+            self._note_in(self._trace, reply)
+        if isinstance(outcome, GridError):
+            if self.sink is not None:
+                self.sink.data_lost(outcome)
+            self.answer.errback(Failure(outcome))
+        else:
+            self.answer.callback(outcome)
+
+    def _note_in(self, trace: Trace, reply: wire.Reply | None) -> None:
+        seconds = self._link.clock.seconds() - self._began_at
+        spent = None
+        if reply is not None and (trace.wants_all or seconds >= SLOW_SECONDS):
+            spent = reply.spent if reply.HasField("spent") else None
+        call = REQUEST_FIELDS[self._request.full_name]
+        trace.asked(self._link.peer.name, call, seconds, spent)
+
+    def _cancelled(self, answer: Deferred[Message]) -> None:
+        self._link.forget(self)
+        self.finish(Cancelled("the caller took the request back", str(self._link.peer)))
+
+
+def expect(kind: type[Answer], message: Message, peer: object) -> Answer:
+    """The answer as the type that the request calls for.
+
+    :raises MalformedFrame: where the peer answered something else.
+    """
+    if not isinstance(message, kind):
+        raise MalformedFrame(
+            f"answered {type(message).__name__} where {kind.__name__} was due", str(peer)
+        )
+    return message
