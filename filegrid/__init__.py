@@ -1,4 +1,4 @@
-"""FileGrid: a redundant, fast, private file store for a team with unreliable machines.
+"""FileGrid: a fast, replicated, self-hosted file store that tolerates unreliable machines.
 
 >>> import filegrid
 >>> with filegrid.connect("grid.toml") as grid:  # doctest: +SKIP
@@ -116,16 +116,21 @@ __all__ = [
 def connect(
     config: str | os.PathLike[str] | None = None, *, timeout_seconds: float | None = None
 ) -> Grid:
-    """The grid that the configuration file `config` names, for blocking callers.
+    """Connect to a grid and return a blocking client, which is also a context manager.
 
-    None looks where the command looks: FILEGRID_GRID, ./grid.toml, ~/.config/filegrid/grid.toml.
+    :param config: the path of the client configuration file. By default it is looked up as the
+        command does: $FILEGRID_GRID, then ./grid.toml, then ~/.config/filegrid/grid.toml.
+    :param timeout_seconds: how long an operation may go without progress before it fails. The
+        default is ``client.timeout_seconds`` in the file, or 30.
+    :returns: a :class:`Grid`.
+    :raises NoSuchPath: if no configuration file is found.
+    :raises NotPermitted: if the certificates that the file names cannot be used.
 
-    :param timeout_seconds: how long each operation waits for the grid without progress; None
-        takes it from the file, where 30 is the default.
-    :raises NoSuchPath: where there is no configuration.
-    :raises NotPermitted: where the credentials that it names cannot be used.
+    >>> with connect("grid.toml") as grid:  # doctest: +SKIP
+    ...     grid.put("local.bin", "/remote.bin")
     """
-    # Only here: the services import this package too, and need neither client nor reactor.
+    # Imported late: the services import this package too, and must not load the client or a
+    # reactor.
     from filegrid.client.blocking import connect as connect_blocking
 
     return connect_blocking(config, timeout_seconds=timeout_seconds)

@@ -1,8 +1,9 @@
-"""The error tree.
+"""The exceptions that FileGrid raises, all derived from :class:`GridError`.
 
-Every error says what happened, to which path or node, and what to do next; its class says whose
-fault it is, the code it has on the wire, whether trying again may help, and the command's exit
-code. Each is also the built-in that people already catch, where there is one.
+An error states what happened, to which path or node, and what to do next. Its class determines the
+error code on the wire, whether a retry can succeed, who is at fault, and the exit code of the
+command. A class that has a built-in counterpart also derives from it, so ``except
+FileNotFoundError`` catches :class:`NoSuchPath`.
 """
 
 from __future__ import annotations
@@ -58,7 +59,7 @@ __all__ = [
 
 
 class Retry(Enum):
-    """Whether the same request may succeed when it is sent again."""
+    """Whether a failed request can succeed if it is retried."""
 
     NO = "no"
     LATER = "later"
@@ -66,7 +67,7 @@ class Retry(Enum):
 
 
 class Blame(Enum):
-    """Who has to do something about an error."""
+    """The party that has to act on an error."""
 
     CALLER = "caller"
     GRID = "grid"
@@ -74,16 +75,16 @@ class Blame(Enum):
 
 
 class GridError(Exception):
-    """Anything that FileGrid reports.
+    """The base class of all FileGrid errors.
 
-    :param what: what happened, in a few words, without the subject.
-    :param subject: the path, chunk or node to which it happened.
-    :param advice: what the reader should do next.
-    :param retry_after_seconds: with an error that passes, when to try again.
+    :param what: a short description of the failure, without the subject.
+    :param subject: the path, chunk or node that the error concerns.
+    :param advice: how to fix the problem.
+    :param retry_after_seconds: for a transient error, how long to wait before retrying.
     """
 
     code: ClassVar[Any] = 1
-    """On the wire: the ErrorCode of the same name."""
+    """The error code on the wire: the value of the ErrorCode with the same name as the class."""
     blame: ClassVar[Blame] = Blame.GRID
     retry: ClassVar[Retry] = Retry.NO
     exit_code: ClassVar[int] = 1
@@ -100,35 +101,37 @@ class GridError(Exception):
         self.what = what
         self.advice = advice
         self.retry_after_seconds = retry_after_seconds
-        self._name(subject)
+        self._set_subject(subject)
 
     def about(self, subject: str) -> GridError:
-        """The same of one thing: what went wrong for many may be one error."""
+        """Return a copy of this error with a different subject, such as one path of a failed
+        batch.
+        """
         error = copy(self)
-        error._name(subject)
+        error._set_subject(subject)
         return error
 
-    def _name(self, subject: str) -> None:
+    def _set_subject(self, subject: str) -> None:
         self.subject = subject
         if isinstance(self, OSError):
-            _fill_in(self, subject, self.what)
+            _set_os_error_fields(self, subject, self.what)
 
     def __str__(self) -> str:
         text = f"{self.subject}: {self.what}" if self.subject else self.what
         return f"{text}; {self.advice}" if self.advice else text
 
 
-def _fill_in(error: OSError, subject: str, what: str) -> None:
-    """What those look at who catch the built-in error."""
+def _set_os_error_fields(error: OSError, subject: str, what: str) -> None:
+    """Set the standard OSError attributes for callers that catch the built-in exception."""
     error.filename, error.strerror = subject or None, what
 
 
 class InternalError(GridError):
-    """A node met a fault of its own; its log has the traceback."""
+    """A node hit a bug. The traceback is in that node's log."""
 
 
 class InvalidRequest(GridError, ValueError):
-    """A request that no state of the grid could satisfy."""
+    """The request or one of its arguments is invalid, whatever the state of the grid."""
 
     code = 2
     blame = Blame.CALLER
@@ -136,13 +139,13 @@ class InvalidRequest(GridError, ValueError):
 
 
 class InvalidPath(InvalidRequest):
-    """Not a grid path: see :func:`filegrid.model.split_path`."""
+    """The path is not a valid grid path. See :func:`filegrid.paths.split_path` for the rules."""
 
     code = 3
 
 
 class NoSuchPath(GridError, FileNotFoundError):
-    """Nothing has this path."""
+    """The file or folder does not exist."""
 
     errno = errno.ENOENT
     code = 4
@@ -150,12 +153,12 @@ class NoSuchPath(GridError, FileNotFoundError):
     exit_code = 3
 
 
-TO_REPLACE = "name another path, or replace it (--force, overwrite=True)"
-"""Advice where a path is taken that could be replaced."""
+TO_REPLACE = "choose another path, or replace it (--force, overwrite=True)"
+"""The advice to give when a path exists and could be overwritten."""
 
 
 class AlreadyExists(GridError, FileExistsError):
-    """The path is taken, and the caller did not ask to replace what is there."""
+    """The path already exists, and the caller did not ask to overwrite it."""
 
     errno = errno.EEXIST
     code = 5
@@ -164,7 +167,7 @@ class AlreadyExists(GridError, FileExistsError):
 
 
 class NotAFolder(GridError, NotADirectoryError):
-    """A folder is needed here, and this is a file."""
+    """The operation requires a folder, but the path is a file."""
 
     errno = errno.ENOTDIR
     code = 6
@@ -172,7 +175,7 @@ class NotAFolder(GridError, NotADirectoryError):
 
 
 class IsAFolder(GridError, IsADirectoryError):
-    """A file is needed here, and this is a folder."""
+    """The operation requires a file, but the path is a folder."""
 
     errno = errno.EISDIR
     code = 7
@@ -180,7 +183,7 @@ class IsAFolder(GridError, IsADirectoryError):
 
 
 class FolderNotEmpty(GridError, OSError):
-    """A folder with something in it is removed only on purpose."""
+    """The folder is not empty, and the caller did not ask for recursive removal."""
 
     errno = errno.ENOTEMPTY
     code = 8
@@ -188,21 +191,21 @@ class FolderNotEmpty(GridError, OSError):
 
 
 class VersionConflict(GridError):
-    """Somebody else changed the file meanwhile; nothing was applied."""
+    """Another client changed the file first. Nothing was applied."""
 
     code = 9
     blame = Blame.CALLER
 
 
 class SourceChanged(GridError):
-    """The local file changed while it was being uploaded; nothing was published."""
+    """The local file changed during the upload. Nothing was published."""
 
     code = 27
     blame = Blame.CALLER
 
 
 class NotPermitted(GridError, PermissionError):
-    """The certificate does not open this."""
+    """Permission denied: the certificate or key does not allow this operation."""
 
     errno = errno.EACCES
     code = 17
@@ -211,13 +214,13 @@ class NotPermitted(GridError, PermissionError):
 
 
 class TicketRefused(NotPermitted):
-    """A chunk server wants another ticket than the one that came, if any: a head may give it."""
+    """A chunk server rejected the access ticket, or none was sent. A head may issue a new one."""
 
     code = 100
 
 
 class Unavailable(GridError, ConnectionError):
-    """The grid, or the part of it that is needed, cannot be reached or cannot serve now."""
+    """The grid, or a node that the operation needs, is unreachable or cannot serve requests now."""
 
     code = 10
     retry = Retry.LATER
@@ -225,15 +228,15 @@ class Unavailable(GridError, ConnectionError):
 
 
 class Busy(Unavailable):
-    """More work than this node takes at once; try again after `retry_after_seconds`."""
+    """The node is overloaded. Retry after `retry_after_seconds`."""
 
     code = 11
 
 
 class NotLeader(Unavailable):
-    """A head that does not lead was asked what only the leader answers.
+    """A request that only the leader can answer was sent to another head.
 
-    :param leader: the leader's address, where it is known.
+    :param leader: the leader's address, if it is known.
     """
 
     code = 12
@@ -245,7 +248,7 @@ class NotLeader(Unavailable):
 
 
 class DeadlineExceeded(Unavailable, TimeoutError):
-    """The grid did not do it within the time that the caller gave; nothing was changed."""
+    """The operation timed out. Nothing was changed."""
 
     errno = errno.ETIMEDOUT
     code = 14
@@ -253,16 +256,16 @@ class DeadlineExceeded(Unavailable, TimeoutError):
 
 
 class OutcomeUnknown(GridError):
-    """A change was sent and no answer came: it may or may not have been applied."""
+    """A change was sent but no reply arrived, so it may or may not have been applied."""
 
     code = 19
     exit_code = 9
 
 
 class HistoryGone(GridError):
-    """What came after a change is not all kept any more: what there is has to be listed anew.
+    """The requested changes are no longer in the change history. List the folder again.
 
-    :param latest: the number of the last change; watch from there, and list meanwhile.
+    :param latest: the number of the latest change. Start watching from it, then list the folder.
     """
 
     code = 90
@@ -274,20 +277,20 @@ class HistoryGone(GridError):
 
 
 class NotInline(GridError):
-    """A short file that the heads do not keep with its name: its contents go to chunk servers."""
+    """The heads declined to store a small file inline. Write its data to the chunk servers."""
 
     code = 220
 
 
 class Cancelled(GridError):
-    """The caller took its request back."""
+    """The caller cancelled the request."""
 
     code = 15
     blame = Blame.CALLER
 
 
 class IntegrityError(GridError):
-    """Bytes do not match their digest; they were not delivered."""
+    """Data does not match its digest. The corrupt data was not returned to the caller."""
 
     code = 16
     retry = Retry.ELSEWHERE
@@ -302,14 +305,14 @@ class NoSuchChunk(GridError):
 
 
 class ContentCollected(GridError):
-    """The version that was opened has been removed for good since."""
+    """The file version was permanently deleted after it was opened."""
 
     code = 20
     exit_code = 3
 
 
 class NoSpace(GridError, OSError):
-    """No room for the bytes, on one server or on the grid."""
+    """A server, or the whole grid, is out of free space."""
 
     errno = errno.ENOSPC
     code = 18
@@ -318,7 +321,7 @@ class NoSpace(GridError, OSError):
 
 
 class DiskFailed(GridError, OSError):
-    """A disk did not do what it was asked; what it was writing was dropped."""
+    """A disk operation failed. Any data that was being written was discarded."""
 
     errno = errno.EIO
     code = 26
@@ -326,61 +329,63 @@ class DiskFailed(GridError, OSError):
 
 
 class StaleEpoch(GridError):
-    """An order of a head that no longer leads."""
+    """The request came from a head that is no longer the leader."""
 
     code = 13
     blame = Blame.PEER
 
 
 class MalformedFrame(GridError):
-    """Bytes that are not this protocol; the connection is closed."""
+    """The peer sent bytes that violate the protocol. The connection is closed."""
 
     code = 21
     blame = Blame.PEER
 
 
 class FrameTooLarge(MalformedFrame):
-    """A frame above the limit that the error names; the connection is closed."""
+    """A frame exceeds the size limit given in the message. The connection is closed."""
 
     code = 22
 
 
 class UnsupportedVersion(GridError):
-    """A frame, file or HELLO of a version that this release does not read."""
+    """A frame, file or HELLO message has a version that this release cannot read."""
 
     code = 23
     blame = Blame.PEER
 
 
 class UnknownRequest(UnsupportedVersion):
-    """The peer runs a release that does not know what it was asked; there may be an older way."""
+    """The peer's release does not support this request. The caller may fall back to an older
+    one.
+    """
 
     code = 30
 
 
 class WrongGrid(GridError):
-    """A peer, certificate or data folder of another grid."""
+    """A peer, certificate or data folder belongs to a different grid."""
 
     code = 24
     blame = Blame.PEER
 
 
 class DuplicateName(GridError):
-    """A second live node under one name or with one data folder."""
+    """Two running nodes have the same name or the same data folder."""
 
     code = 28
     blame = Blame.PEER
 
 
 class OutdatedDisk(GridError):
-    """A head's disk holds less than the head once said of it: it came back as it was before."""
+    """A head's disk was rolled back: it holds less than the head has previously acknowledged."""
 
     code = 29
     blame = Blame.PEER
 
 
 def one_line(error: BaseException) -> str:
-    """What happened, to which path or node, and what to do; of an error of the system, too."""
+    """Format any exception, including an OSError, as a single line for the user."""
     if isinstance(error, OSError) and not isinstance(error, GridError) and error.strerror:
         text = f"{error.filename}: {error.strerror}" if error.filename else error.strerror
     else:
@@ -389,7 +394,9 @@ def one_line(error: BaseException) -> str:
 
 
 def printable(text: str) -> str:
-    """In one line, of which a terminal makes nothing but letters."""
+    """Escape newlines and other control characters so that `text` is safe to print to a
+    terminal.
+    """
     if text.isprintable():
         return text
     return "".join(
@@ -398,19 +405,22 @@ def printable(text: str) -> str:
     )
 
 
-def _family(root: type[GridError]) -> dict[int, type[GridError]]:
+def _classes_by_code(root: type[GridError]) -> dict[int, type[GridError]]:
     found: dict[int, type[GridError]] = {root.code: root}
     for child in root.__subclasses__():
-        found.update(_family(child))
+        found.update(_classes_by_code(child))
     return found
 
 
-_BY_CODE: dict[int, type[GridError]] = {**_family(GridError), InternalError.code: InternalError}
+_BY_CODE: dict[int, type[GridError]] = {
+    **_classes_by_code(GridError),
+    InternalError.code: InternalError,
+}
 
 
 def to_fault(error: GridError) -> wire.Fault:
-    """What `error` looks like on the wire."""
-    from filegrid.protocol.wire.values_pb2 import Fault  # `filegrid ls` does without
+    """Convert an error to its wire form."""
+    from filegrid.protocol.wire.values_pb2 import Fault  # slow; `filegrid ls` avoids it
 
     return Fault(
         code=error.code,
@@ -424,7 +434,7 @@ def to_fault(error: GridError) -> wire.Fault:
 
 
 def from_fault(fault: wire.Fault) -> GridError:
-    """The error that a peer reported; a code of a newer release becomes :class:`InternalError`."""
+    """Convert a peer's fault to an exception. An unknown code becomes :class:`InternalError`."""
     kind = _BY_CODE.get(fault.code, InternalError)
     if issubclass(kind, NotLeader):
         return kind(fault.what, fault.subject, leader=fault.leader, advice=fault.advice)

@@ -1,8 +1,8 @@
-"""Digests of chunks and files, and checks against them.
+"""Compute and verify the digests of chunks and files.
 
 A chunk's digest is BLAKE3 over the BLAKE3 digests of its 64 KiB blocks, the last of which may be
-short; a file's is BLAKE3 over the digests of its chunks. So one pass makes them while the bytes
-stream by, and a read in the middle is checked block by block.
+short. A file's digest is BLAKE3 over the digests of its chunks. All of them can therefore be
+computed in one streaming pass, and a range read can be verified block by block.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ _READ_BYTES = 1 << 20
 
 
 class ChunkHasher:
-    """Digests of a chunk whose bytes come in pieces of any size."""
+    """An incremental hasher for one chunk. It accepts data in pieces of any size."""
 
     def __init__(self) -> None:
         self.length = 0
-        self._whole: list[bytes] = []  # digests of the blocks that are complete
+        self._completed: list[bytes] = []  # digests of the completed blocks
         self._block = blake3()
         self._block_bytes = 0
 
@@ -43,7 +43,7 @@ class ChunkHasher:
             start = min(BLOCK_BYTES - self._block_bytes, len(view))
             self._add(view[:start])
         while len(view) - start >= BLOCK_BYTES:
-            self._whole.append(blake3(view[start : start + BLOCK_BYTES]).digest())
+            self._completed.append(blake3(view[start : start + BLOCK_BYTES]).digest())
             start += BLOCK_BYTES
         if start < len(view):
             self._add(view[start:])
@@ -51,28 +51,28 @@ class ChunkHasher:
 
     @property
     def digests(self) -> bytes:
-        """The block digests of what came so far, one after the other."""
+        """The concatenated block digests of the data so far."""
         last = [self._block.digest()] if self._block_bytes else []
-        return b"".join(self._whole + last)
+        return b"".join(self._completed + last)
 
     def digest(self) -> Digest:
-        """The chunk's digest, if it ended here."""
+        """Return the chunk digest of the data so far."""
         return digest_over([self.digests])
 
     def _add(self, part: memoryview) -> None:
         hash_into(self._block, part)
         self._block_bytes += len(part)
         if self._block_bytes == BLOCK_BYTES:
-            self._whole.append(self._block.digest())
+            self._completed.append(self._block.digest())
             self._block = blake3()
             self._block_bytes = 0
 
 
 class BlockVerifier:
-    """Checks blocks of a chunk as they come.
+    """A verifier for the blocks of one chunk.
 
-    :param block_digests: the digests of the chunk's blocks, one after the other.
-    :raises IntegrityError: where those are not what the chunk's digest was made from.
+    :param block_digests: the concatenated digests of the chunk's blocks.
+    :raises IntegrityError: if the block digests do not match the chunk's digest.
     """
 
     def __init__(self, chunk: Chunk, block_digests: bytes) -> None:
@@ -80,20 +80,20 @@ class BlockVerifier:
             len(block_digests) != blocks_in(chunk.length) * DIGEST_BYTES
             or digest_over([block_digests]) != chunk.digest
         ):
-            raise IntegrityError("the block digests do not match the digest", chunk.id.hex())
+            raise IntegrityError("the block digests do not match the chunk digest", chunk.id.hex())
         self._chunk = chunk
         self._digests = block_digests
 
     def digests(self, start: int, end: int) -> bytes:
-        """Of the blocks between two bytes of the chunk, multiples of 64 KiB."""
+        """Return the block digests between two byte offsets, which are multiples of 64 KiB."""
         first, after = start // BLOCK_BYTES, end // BLOCK_BYTES
         return self._digests[first * DIGEST_BYTES : after * DIGEST_BYTES]
 
     def check(self, first_block: int, *pieces: Bytes) -> None:
-        """Check whole blocks, of which only the chunk's last may be short.
+        """Verify consecutive whole blocks. Only the last block of the chunk may be short.
 
-        :param pieces: their bytes, cut anywhere.
-        :raises IntegrityError: naming the first block that does not match.
+        :param pieces: the data of the blocks, split at any positions.
+        :raises IntegrityError: for the first block that does not match.
         """
         hasher = ChunkHasher()
         for piece in pieces:
@@ -112,9 +112,9 @@ class BlockVerifier:
 
 
 def file_digest(stream: BinaryIO, chunk_bytes: int) -> tuple[int, Digest]:
-    """The size and digest that a file with the rest of this stream has in the grid.
+    """Return the size and digest that the rest of `stream` would have as a file in the grid.
 
-    :param chunk_bytes: into chunks of how many bytes the grid cuts it.
+    :param chunk_bytes: the grid's chunk size.
     """
     size = 0
     digests = []

@@ -1,23 +1,22 @@
-"""What the heads' log may carry, level by level, so that releases can run side by side.
+"""Log levels: feature gates that let heads of different releases run side by side.
 
-The log has a level, kept in the state: 1 at first. A leader raises it by itself, by a command of
-its own (``RaiseLevel``), once every head that votes or is joining has told in its HELLO that it
-knows the next one (:mod:`filegrid.head.log.upgrade`). What belongs to a later level is not written
-before, and whoever asks for it is told which head it waits for.
+The replicated log has a level, which is stored in the head state and starts at 1. The leader raises
+it automatically with a ``RaiseLevel`` command once every voting or joining head has announced in
+its HELLO that it supports the next level (:mod:`filegrid.head.log.upgrade`). Until then, a request
+that needs the higher level fails with an error that names the head to upgrade.
 
-To add a command, or a field to one that is there:
+To add a command, or a field to an existing command:
 
-1. Add a level to :class:`Level`, with one line on what it allows, and its release to `RELEASES`. A
-   level that no release has yet may be shared.
-2. Name the new fields of the messages in `FIELDS`; a test fails where one is missing. That is all:
-   the ledger refuses the command as long as the log's level is too low, and heads that apply
-   entries leave out fields above it, as a client may send them to a leader that does not know them.
-3. Where there is something else to do meanwhile, ask first: ``log.level >= Level.IT`` at the leader
-   (:class:`filegrid.head.log.head_log.HeadLog`), ``registers.now.level`` where commands are
+1. Add a level to :class:`Level` with a line on what it allows, and add its release to `RELEASES`.
+   Features may share a level that has not been released yet.
+2. List the new message fields in `FIELDS`; a test fails if one is missing. The commit pipeline then
+   rejects the command while the log level is too low. Heads also ignore fields above the level when
+   they apply entries, because a client may send such fields to a leader that does not know them.
+3. If there is a fallback, check the level first: ``log.level >= Level.X`` at the leader
+   (:class:`filegrid.head.log.head_log.HeadLog`), or the level in the registers where commands are
    applied.
-4. An old field never gets a new meaning, nor an enum of the log a new value: add a field.
-5. What has to be kept goes into a table of its own: `_LATER_TABLES` in
-   :mod:`filegrid.head.state.schema`.
+4. Never change the meaning of a field or add a value to an enum of the log. Add a field instead.
+5. Store new data in a new table: see :mod:`filegrid.head.state.schema`.
 """
 
 from __future__ import annotations
@@ -35,27 +34,32 @@ from filegrid.protocol.wire import journal_pb2 as journal
 
 
 class Level(IntEnum):
-    """Each allows all that those before it do, and:"""
+    """A log level. Each level includes the features of the lower ones."""
 
     FIRST = 1
-    """What the first release writes."""
+    """The commands of the first release."""
     RAISED = 2
-    """States that name their level, so that no release that does not know it reads them."""
+    """The head state records its level, so that releases that do not support the level reject
+    it.
+    """
     PARTS = 3
-    """Chunks of files that are made of parts: cheap appends."""
+    """Chunks made of extents, which make appends cheap."""
     ATTRIBUTES = 4
-    """What owners say of files and folders: permissions, times, links, types, metadata."""
+    """File and folder attributes: mode bits, times, links, content types and metadata."""
     RIGHTS = 5
-    """Who may do what, and who did it; copies that share chunks, changes in the middle of files,
-    and conditions."""
+    """Permissions and the audit log, copies that share chunks, in-place edits, and conditional
+    changes.
+    """
     INLINE = 6
-    """Short contents that come with their names, and settle on chunk servers later."""
+    """Inline data: small files are committed with their metadata and flushed to chunk servers
+    later.
+    """
     MULTIPART = 7
     """Multipart uploads that belong to their initiator, and are completed in one step."""
 
 
 LATEST = max(Level)
-"""What this release knows."""
+"""The highest level that this release supports."""
 
 RELEASES = {
     Level.FIRST: "0.1.0",
@@ -66,10 +70,10 @@ RELEASES = {
     Level.INLINE: "0.2.0",
     Level.MULTIPART: "0.3.0",
 }
-"""The first release that knows each."""
+"""The first release that supports each level."""
 
 FIELDS = {
-    "Command.raise_level": Level.FIRST,  # only written when all know it
+    "Command.raise_level": Level.FIRST,  # written only when every head supports it
     "Command.make_whole": Level.PARTS,
     "Publish.kept_bytes": Level.PARTS,
     "Publish.added": Level.PARTS,
@@ -106,21 +110,21 @@ FIELDS = {
     "Publish.completes": Level.MULTIPART,
     "CopyFile.completes": Level.MULTIPART,
 }
-"""The level of each field that commands of the log have got since the first release."""
+"""The level of each log command field that was added after the first release."""
 
 _PACKAGE = "filegrid.wire."
 
 AnyMessage = TypeVar("AnyMessage", bound=Message)
 
 
-def needed(message: Message) -> Level:
-    """The lowest level at which the log may carry this."""
+def required_level(message: Message) -> Level:
+    """Return the lowest log level that allows `message`."""
     return max(_levels(message), default=Level.FIRST)
 
 
-def as_of(message: AnyMessage, level: int) -> AnyMessage:
-    """The same without the fields of later levels; the message itself where it has none."""
-    if level >= LATEST or needed(message) <= level:
+def strip_to_level(message: AnyMessage, level: int) -> AnyMessage:
+    """Return a copy of `message` without the fields above `level`, or itself if it has none."""
+    if level >= LATEST or required_level(message) <= level:
         return message
     earlier = type(message)()
     earlier.CopyFrom(message)
@@ -128,49 +132,50 @@ def as_of(message: AnyMessage, level: int) -> AnyMessage:
     return earlier
 
 
-def need_known(entry: journal.Entry) -> None:
-    """See that this release can apply an entry.
+def check_entry_supported(entry: journal.Entry) -> None:
+    """Check that this release can apply a log entry.
 
-    :raises UnsupportedVersion: where only a later one can: to go on as if it had been applied would
-        make the state another than everybody else's.
+    :raises UnsupportedVersion: if the entry needs a newer release. Skipping the entry would make
+        this head's state diverge from the others.
     """
     command = entry.command
     kind = command.WhichOneof("change")
     if kind is None:
         raise UnsupportedVersion(
-            f"entry {entry.index} of the log is of a kind that this release does not know",
+            f"log entry {entry.index} has a command that this release does not support",
             advice="install the release that the other heads run",
         )
     if kind == "raise_level":
-        need_level(command.raise_level.level, command.raise_level.release)
+        check_level_supported(command.raise_level.level, command.raise_level.release)
 
 
-def need_level(level: int, release: str) -> None:
-    """See that this release knows a level.
+def check_level_supported(level: int, release: str) -> None:
+    """Check that this release supports a log level.
 
-    :param release: the first that does.
-    :raises UnsupportedVersion: where it does not.
+    :param release: the first release that supports the level.
+    :raises UnsupportedVersion: if this release does not.
     """
     if level > LATEST:
         raise UnsupportedVersion(
-            f"the grid's log has level {level}, and this release knows {LATEST}",
-            advice=f"install release {release} or a later one",
+            f"the grid's log is at level {level}, but this release supports only up to level "
+            f"{LATEST}",
+            advice=f"install release {release} or later",
         )
 
 
 def release_of(hello: frame_pb2.Hello | None) -> str:
-    """What a node runs; empty where no link to it is up."""
+    """Return the release that a node runs, or an empty string if it is not connected."""
     return (hello.release or RELEASES[Level.FIRST]) if hello is not None else ""
 
 
-def known_by(hello: frame_pb2.Hello | None) -> int:
-    """The latest level that a head knows; the first release says nothing of it."""
+def supported_level(hello: frame_pb2.Hello | None) -> int:
+    """Return the highest level that a head supports. The first release does not announce one."""
     return hello.log_level if hello is not None and hello.log_level else Level.FIRST
 
 
 def _levels(message: Message) -> list[Level]:
     found: list[Level] = []
-    if _has_later(message.DESCRIPTOR):
+    if _has_gated_fields(message.DESCRIPTOR):
         for field, value in message.ListFields():
             found.append(_level_of(field))
             if field.message_type is not None:
@@ -183,7 +188,7 @@ def _clear(message: Message, level: int) -> None:
     for field, value in message.ListFields():
         if _level_of(field) > level:
             message.ClearField(field.name)
-        elif field.message_type is not None and _has_later(field.message_type):
+        elif field.message_type is not None and _has_gated_fields(field.message_type):
             for part in value if field.is_repeated else [value]:
                 _clear(part, level)
 
@@ -193,10 +198,10 @@ def _level_of(field: FieldDescriptor) -> Level:
 
 
 @cache
-def _has_later(kind: Descriptor) -> bool:
-    """Whether such a message may have fields of later levels, at any depth."""
+def _has_gated_fields(kind: Descriptor) -> bool:
+    """Return whether a message type has gated fields, at any depth."""
     return any(
         _level_of(field) > Level.FIRST
-        or (field.message_type is not None and _has_later(field.message_type))
+        or (field.message_type is not None and _has_gated_fields(field.message_type))
         for field in kind.fields
     )

@@ -36,7 +36,7 @@ class LruCache(Generic[K, V]):
         self._on_evict = on_evict
         self._weight = 0
         self._lock = Lock()
-        # A plain dict takes ever longer to find its first key as entries come and go.
+        # A plain dict gets slower at finding its first key as entries are added and removed.
         self._entries: OrderedDict[K, V] = OrderedDict()
 
     def __len__(self) -> int:

@@ -1,4 +1,4 @@
-"""The values that everybody speaks of: ids, digests, paths, addresses, identities."""
+"""Value types shared by all components: ids, digests, chunks, addresses and identities."""
 
 from __future__ import annotations
 
@@ -21,23 +21,25 @@ from filegrid.paths import split_path as split_path
 from filegrid.protocol.wire import values_pb2 as wire
 
 ChunkId = NewType("ChunkId", bytes)
-"""16 bytes: the session that made it and a number unique within the session, both big-endian."""
+"""A 16-byte chunk id: the creating session's id and a number unique in it, both big-endian."""
 
 ContentId = NewType("ContentId", bytes)
-"""Names one version of a file's contents; of the form, and from the numbers, of chunk ids."""
+"""The id of one version of a file's contents. It has the form of a chunk id, and uses the same
+counter.
+"""
 
 SessionId = NewType("SessionId", int)
 Digest = NewType("Digest", bytes)
 Epoch = NewType("Epoch", int)
 
 BLOCK_BYTES = 64 * 1024
-"""What one block digest covers, and so the least that a verified read touches."""
+"""The size that one block digest covers, and therefore the smallest verified read."""
 
 MAX_INLINE_BYTES = 32 * 1024
-"""Of contents that may come with their names: shorter than any chunk that another one follows."""
+"""The maximum size of an inline file. It is below the minimum chunk size."""
 
 MAX_NARROW_BYTES = 16 * 1024
-"""Hashed in small pieces, which takes some 40 microseconds; of more it would take too long."""
+"""The largest input that :func:`hash_into` hashes in 1 KiB pieces, which takes about 40 µs."""
 
 _NARROW_BYTES = 1024
 
@@ -46,33 +48,33 @@ CHUNK_ID_BYTES = 16
 DEFAULT_CHUNK_BYTES = 64 * 1024 * 1024
 
 MAX_CHUNK_BYTES = 4 * 1024**3
-"""A repair copies whole chunks: above this one copy takes minutes on a common network."""
+"""The maximum chunk size. Repair copies whole chunks, and a larger one would take minutes."""
 
 
 MAX_REPLICATION = 16
-"""More copies than this protect from nothing that these do not, and every write waits for all."""
+"""The maximum number of replicas. More would add no safety, and every write waits for all."""
 
 CRITICAL_FACTOR = 4
-"""How much faster chunks on their last replica are made anew than others."""
+"""How much faster chunks with only one replica left are re-replicated than other chunks."""
 
 _MIN_BARE_PORT = 1024
-"""Behind an IPv6 address without brackets."""
+"""The lowest port that is accepted after an IPv6 address without brackets."""
 
 _ID = struct.Struct(">QQ")
 
 
 def unique_id(session: SessionId, number: int) -> bytes:
-    """The id of the chunk or content that `session` made with `number`."""
+    """Return the chunk or content id for a session and a number."""
     return _ID.pack(session, number)
 
 
 def session_of(unique: bytes) -> SessionId:
-    """The session that made this chunk or content id."""
+    """Return the session that created a chunk or content id."""
     return SessionId(_ID.unpack(unique)[0])
 
 
 def number_of(unique: bytes) -> int:
-    """With which number its session made this chunk or content id."""
+    """Return the per-session number in a chunk or content id."""
     number: int = _ID.unpack(unique)[1]
     return number
 
@@ -89,15 +91,15 @@ class ChunkLayout(Enum):
 
 
 class Chunk(NamedTuple):
-    """A sealed run of bytes: what it is called, how long it is, what it must hash to."""
+    """An immutable sequence of bytes, described by its id, length and digest."""
 
     id: ChunkId
     length: int
     digest: Digest
-    parts: tuple[Part, ...] = ()
-    """Of a chunk of a file that is stored in several; it has no id then. See
-    docs/decisions/0002-a-chunk-may-be-made-of-parts.md. One without either is with its name at the
-    heads: :mod:`filegrid.head.state.inline`."""
+    parts: tuple[Extent, ...] = ()
+    """The extents of a file chunk that is stored in pieces. Such a chunk has no id (see decision
+    0002 in docs/decisions). A chunk with neither an id nor extents is inline data.
+    """
 
     @property
     def layout(self) -> ChunkLayout:
@@ -108,7 +110,9 @@ class Chunk(NamedTuple):
 
     @property
     def stored(self) -> tuple[Chunk, ...]:
-        """What lies on chunk servers: itself, or its parts; nothing while the heads have it."""
+        """The chunks on chunk servers that hold this data: itself, its extents, or none if
+        inline.
+        """
         match self.layout:
             case ChunkLayout.STORED:
                 return (self,)
@@ -122,53 +126,56 @@ class Chunk(NamedTuple):
 
     @classmethod
     def from_wire(cls, ref: wire.ChunkRef) -> Chunk:
-        """:raises InvalidRequest: where the id or the digest has not its length."""
+        """Decode a chunk reference.
+
+        :raises InvalidRequest: if the id or the digest has the wrong length.
+        """
         chunk_id, digest = ref.id, ref.digest
         if len(chunk_id) != CHUNK_ID_BYTES or len(digest) != DIGEST_BYTES:
-            raise InvalidRequest("a chunk reference with a malformed id or digest", chunk_id.hex())
+            raise InvalidRequest("the chunk reference has a malformed id or digest", chunk_id.hex())
         return cls(ChunkId(chunk_id), ref.length, Digest(digest))
 
 
-class Part(NamedTuple):
-    """A stored chunk that has some of the bytes of a file's chunk.
+class Extent(NamedTuple):
+    """An extent: a stored chunk that holds one byte range of a file's chunk.
 
-    :ivar start: where it begins there, a multiple of 64 KiB. It counts up to where the next part
-        begins. The first may begin before the file's chunk does.
+    :ivar start: the offset in the file's chunk, a multiple of 64 KiB. The extent is valid up to the
+        start of the next one. The first extent may start before the file's chunk does.
     """
 
     start: int
     chunk: Chunk
 
 
-def part_ends(starts: Sequence[int], length: int) -> list[int]:
-    """Up to where each part of a chunk of `length` bytes counts."""
+def extent_ends(starts: Sequence[int], length: int) -> list[int]:
+    """Return the end offset of each extent in a chunk of `length` bytes."""
     return [*starts, length][1:]
 
 
 def digest_over(digests: Iterable[bytes]) -> Digest:
-    """BLAKE3 over digests: of a chunk from its blocks', of a file from its chunks'."""
+    """Combine block digests into a chunk digest, or chunk digests into a file digest."""
     joined = b"".join(digests)
-    return Digest(blake3(joined).digest()) if joined else _OF_NOTHING
+    return Digest(blake3(joined).digest()) if joined else _EMPTY_DIGEST
 
 
-_OF_NOTHING = Digest(blake3(b"").digest())  # as of each empty file
-_OF_EMPTY_BLOCK = digest_over([_OF_NOTHING])
+_EMPTY_DIGEST = Digest(blake3(b"").digest())  # also the digest of an empty file
+_EMPTY_BLOCK_DIGEST = digest_over([_EMPTY_DIGEST])
 
 
 def digest_of(data: bytes | memoryview) -> Digest:
-    """Of a chunk that is no longer than a block."""
+    """Return the digest of a chunk of at most one block."""
     return digests_of(data)[0]
 
 
 def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[Digest, Digest]:
-    """Of a chunk that is no longer than a block, and of the file that has these bytes alone.
+    """Return the chunk digest and the file digest of data that fits in one block.
 
-    :param among_many: whether others are hashed right before or after it. Together they are not
-        little: see :func:`hash_into`.
+    :param among_many: whether this call is one of a batch. A batch is large enough to benefit from
+        wide instructions: see :func:`hash_into`.
     """
     if not data:
-        return _OF_EMPTY_BLOCK, _OF_NOTHING  # an empty file has no chunk
-    hasher = blake3()  # one for all three: to make it takes longer than to hash a digest
+        return _EMPTY_BLOCK_DIGEST, _EMPTY_DIGEST  # an empty file has no chunk
+    hasher = blake3()  # reused: creating a hasher takes longer than hashing a digest
     if among_many:
         hasher.update(data)
     else:
@@ -181,10 +188,11 @@ def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[D
 
 
 def hash_into(hasher: blake3, data: bytes | memoryview) -> None:
-    """Add to what is hashed, and leave the processor as quick as it was where that is little.
+    """Add data to a hasher, avoiding AVX-512 for small inputs.
 
-    BLAKE3 hashes more than 1 KiB at once with the widest instructions there are. After AVX-512 many
-    processors are slower by a fifth for most of a millisecond, which costs more than it saved.
+    BLAKE3 uses the widest available instructions for inputs above 1 KiB. After AVX-512
+    instructions, many processors run 20% slower for almost a millisecond, which costs more than it
+    saves.
     """
     if len(data) > MAX_NARROW_BYTES:
         hasher.update(data)
@@ -195,7 +203,7 @@ def hash_into(hasher: blake3, data: bytes | memoryview) -> None:
 
 
 def blocks_in(length: int) -> int:
-    """How many blocks a chunk of `length` bytes has; the last may be short."""
+    """Return the number of blocks in a chunk of `length` bytes. The last may be short."""
     return -(-length // BLOCK_BYTES)
 
 
@@ -205,7 +213,7 @@ INITIATOR = "s3:initiator"
 """The metadata entry of such a subfolder in which the head records who created it."""
 
 MAX_METADATA_BYTES = 8 * 1024
-"""Of names and values together: a listing has those of a thousand files."""
+"""The maximum total size of a file's metadata keys and values. A listing carries 1,000 files."""
 
 MAX_TYPE_BYTES = 255
 
@@ -213,75 +221,79 @@ _CONTROLS = frozenset(map(chr, (*range(32), *range(127, 160))))
 
 
 def check_metadata(content_type: str, metadata: Mapping[str, str], path: str) -> None:
-    """What the owner of a file says of it can be kept, and travel in the headers of HTTP.
+    """Check that a content type and user metadata can be stored and sent as HTTP headers.
 
-    :param path: of the file.
-    :raises InvalidRequest: where it cannot.
+    :param path: the file's path, for the error message.
+    :raises InvalidRequest: if they cannot.
     """
     texts = [content_type, *metadata, *metadata.values()]
     try:
         size = sum(len(text.encode()) for text in texts[1:])
         type_bytes = len(content_type.encode())
     except UnicodeEncodeError:
-        raise InvalidRequest("metadata and content types are valid UTF-8", path) from None
+        raise InvalidRequest("metadata and content types must be valid UTF-8", path) from None
     if type_bytes > MAX_TYPE_BYTES:
-        raise InvalidRequest(f"a content type has at most {MAX_TYPE_BYTES} bytes", path)
+        raise InvalidRequest(f"the content type is longer than {MAX_TYPE_BYTES} bytes", path)
     if size > MAX_METADATA_BYTES:
-        raise InvalidRequest(f"metadata has at most {MAX_METADATA_BYTES} bytes, not {size}", path)
+        raise InvalidRequest(
+            f"the metadata is too large ({size} bytes; the limit is {MAX_METADATA_BYTES})", path
+        )
     if "" in metadata:
-        raise InvalidRequest("metadata without a name", path)
+        raise InvalidRequest("a metadata key must not be empty", path)
     if any(not _CONTROLS.isdisjoint(text) for text in texts):
-        raise InvalidRequest("metadata and content types have no control characters", path)
+        raise InvalidRequest("metadata and content types must not contain control characters", path)
 
 
-MAX_TOLD_BYTES = 1024
-"""Of what a file's first chunk says of its attributes: it has a path to name, too, in 8 KiB."""
+MAX_RECOVERY_ATTRIBUTES_BYTES = 1024
+"""The maximum size of the attributes recorded in a file's first chunk. They share 8 KiB with the
+path.
+"""
 
 
-def told_of(attributes: wire.Attributes) -> wire.Attributes:
-    """What a rebuild without any head is to find again."""
-    told = wire.Attributes()
-    told.CopyFrom(attributes)
-    if told.ByteSize() > MAX_TOLD_BYTES:
-        told.ClearField("metadata")
-    return told
+def recovery_attributes(attributes: wire.Attributes) -> wire.Attributes:
+    """Return the attributes to record in a file's first chunk, for a rebuild without any head."""
+    recorded = wire.Attributes()
+    recorded.CopyFrom(attributes)
+    if recorded.ByteSize() > MAX_RECOVERY_ATTRIBUTES_BYTES:
+        recorded.ClearField("metadata")
+    return recorded
 
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """Where a node listens."""
+    """The host and port of a node."""
 
     host: str
     port: int
 
     @classmethod
     def parse(cls, text: str) -> Address:
-        """From ``host:port`` or ``[v6]:port``.
+        """Parse ``host:port`` or ``[v6]:port``.
 
-        :raises InvalidRequest: where it is neither.
+        :raises InvalidRequest: if the text has neither form.
         """
         host, colon, port = text.rpartition(":")
         if ":" in host and not host.startswith("["):
             _check_bare(text, host, port)
         host = host.removeprefix("[").removesuffix("]")
         if not colon or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
-            raise InvalidRequest("an address is HOST:PORT", text or "''")
+            raise InvalidRequest("expected an address of the form HOST:PORT", text or "''")
         return cls(host, int(port))
 
     def is_same(self, other: Address) -> bool:
-        """Whether both are one, as far as their spelling tells: localhost is 127.0.0.1."""
-        return self.port == other.port and _spelled(self.host) == _spelled(other.host)
+        """Return whether two addresses match without a DNS lookup. Loopback addresses are equal."""
+        return self.port == other.port and _canonical_host(self.host) == _canonical_host(other.host)
 
     def __str__(self) -> str:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 def _check_bare(text: str, host: str, port: str) -> None:
-    """Of an IPv6 address without brackets its end may be meant, and not a port.
+    """Check an IPv6 address without brackets, whose last group could be mistaken for a port.
 
-    One that is followed by a port which no address ends with, or hardly one, is taken as it is.
+    It is accepted if the host is a complete IPv6 address and the port is at least 1024.
 
-    :raises InvalidRequest: where that is not clear.
+    :raises InvalidRequest: if the text is ambiguous.
     """
     try:
         ipaddress.IPv6Address(host)
@@ -290,30 +302,32 @@ def _check_bare(text: str, host: str, port: str) -> None:
         clear = False
     if not clear:
         raise InvalidRequest(
-            "an address is HOST:PORT", text, advice=f"write an IPv6 address as [{text}]:PORT"
+            "expected an address of the form HOST:PORT",
+            text,
+            advice=f"write an IPv6 address as [{text}]:PORT",
         )
 
 
-def _spelled(host: str) -> str:
+def _canonical_host(host: str) -> str:
     return "localhost" if host == "::1" or host.startswith("127.") else host.lower()
 
 
 @dataclass(frozen=True, slots=True)
 class Peer:
-    """A node that is known by its name before it is met."""
+    """The name and address of a configured node."""
 
     name: str
     address: Address
 
     @classmethod
     def parse(cls, text: str) -> Peer:
-        """From ``name=host:port``.
+        """Parse ``name=host:port``.
 
-        :raises InvalidRequest: where it is not of this form.
+        :raises InvalidRequest: if the text does not have this form.
         """
         name, equals, address = text.partition("=")
         if not equals or not name:
-            raise InvalidRequest("a peer is NAME=HOST:PORT", text or "''")
+            raise InvalidRequest("expected a peer of the form NAME=HOST:PORT", text or "''")
         return cls(name, Address.parse(address))
 
     def __str__(self) -> str:
@@ -321,7 +335,7 @@ class Peer:
 
 
 class Role(str, Enum):
-    """What a certificate opens."""
+    """The role in a certificate, which determines the requests that its holder may make."""
 
     HEAD = "head"
     CHUNK = "chunk"
@@ -329,35 +343,36 @@ class Role(str, Enum):
     CLIENT = "client"
     OPERATOR = "operator"
     GATEWAY = "gateway"
-    """A client that does everything for others, each with a key."""
+    """A client that acts only on behalf of users who present an access key."""
     INVITED = "invited"
-    """Who may ask for a certificate of another role, once."""
+    """The holder of an invitation, who may request one certificate of another role."""
 
 
 HOLDERS = frozenset(Role) - {Role.INVITED}
-"""Who may belong to a grid for long."""
+"""The roles of permanent members of a grid."""
 HEADS = frozenset({Role.HEAD})
 CHUNK_SERVERS = frozenset({Role.CHUNK})
 HEALTH_NODES = frozenset({Role.HEALTH})
 CLIENTS = frozenset({Role.CLIENT, Role.OPERATOR, Role.GATEWAY})
 GATEWAYS = frozenset({Role.GATEWAY})
 USERS = CLIENTS - GATEWAYS
-"""People and programs: they run no service."""
+"""The roles of people and programs, as opposed to services."""
 OPERATORS = frozenset({Role.OPERATOR, Role.HEAD})
-"""Heads pass on what operators ask."""
+"""The roles that may make operator requests. Heads are included because they forward them."""
 
 
 class Right(IntEnum):
-    """What somebody may do in a folder and all below it; each includes those before it. Values of
-    wire.Right."""
+    """A permission on a folder and everything below it. Each includes the lower ones. The values
+    are those of wire.Right.
+    """
 
     NONE = wire.RIGHT_NONE
     READ = wire.RIGHT_READ
     ADD = wire.RIGHT_ADD
-    """New files and folders; nothing that is there is replaced, appended to, moved or removed."""
+    """Create files and folders, but not replace, append to, move or remove existing ones."""
     CHANGE = wire.RIGHT_CHANGE
     MANAGE = wire.RIGHT_MANAGE
-    """Grant all this to others."""
+    """Grant permissions to others."""
 
     def __str__(self) -> str:
         return self.name.lower()
@@ -372,16 +387,16 @@ _HOLDER = re.compile(
 
 
 def is_node_name(name: str) -> bool:
-    """Names become names of files and folders."""
+    """Return whether `name` is a valid node name. Node names are used as file and folder names."""
     return _NODE_NAME.fullmatch(name) is not None and name not in (".", "..")
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who a certificate says that its holder is.
+    """The identity that a certificate asserts.
 
-    :ivar valid_from: seconds since 1970 from which on the certificate is valid; it tells old ones
-        from new ones, and belongs to nobody's identity.
+    :ivar valid_from: the start of the certificate's validity, in seconds since 1970. It
+        distinguishes old certificates from new ones and is ignored in comparisons.
     """
 
     grid_id: str
@@ -391,23 +406,25 @@ class Identity:
 
     @classmethod
     def named_by(cls, uris: Sequence[str], valid_from: int) -> Identity:
-        """Of the URIs in a certificate.
+        """Build an identity from the URIs in a certificate.
 
-        :raises NotPermitted: where they name no role in a grid, or more than one.
+        :raises NotPermitted: unless the URIs name exactly one role in a grid.
         """
         if len(uris) != 1:
-            raise NotPermitted(f"the certificate names {len(uris)} roles in a grid, not one")
+            raise NotPermitted(
+                f"the certificate names {len(uris)} grid roles; exactly one is required"
+            )
         found = _HOLDER.fullmatch(uris[0])
         if found is None or not is_node_name(found["name"]):
-            raise NotPermitted("the certificate names no role in a grid", uris[0])
+            raise NotPermitted("the certificate does not name a valid grid role", uris[0])
         return cls(found["grid"], Role(found["role"]), found["name"], valid_from)
 
     def __str__(self) -> str:
         return f"{self.role.value} {self.name}"
 
 
-def steps_between(rack: str, other: str) -> int:
-    """How many levels two racks have to go up until they meet: 0 where they are the same."""
+def rack_distance(rack: str, other: str) -> int:
+    """Return the number of levels up to the common ancestor of two racks; 0 if they are equal."""
     one, two = rack.split("/"), other.split("/")
     shared = 0
     for here, there in zip(one, two, strict=False):

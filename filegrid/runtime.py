@@ -1,8 +1,8 @@
-"""The seams to the world: clock, network, disk, threads and random numbers.
+"""Interfaces to the outside world: clock, network, disk, threads and random numbers.
 
-Every service and the client get one :class:`Runtime` through their constructor and reach the
-world through nothing else. :mod:`filegrid.net.reactor` makes the real one;
-:mod:`filegrid.simulation` makes one from a seed.
+Every service and client receives one :class:`Runtime` in its constructor and performs all I/O
+through it. :mod:`filegrid.net.reactor` builds the real runtime, and :mod:`filegrid.simulation`
+builds a deterministic one from a seed.
 """
 
 from __future__ import annotations
@@ -28,29 +28,29 @@ Bytes: TypeAlias = bytes | bytearray | memoryview
 
 
 class Transport(Protocol):
-    """What a network gives to the protocols that it builds: Twisted's transport and consumer."""
+    """The connection that a network gives to a protocol: a Twisted transport and consumer."""
 
     @property
     def descriptor(self) -> int:
-        """Its number in this process: the lowest that was free when the connection was made."""
+        """The file descriptor, which was the lowest free one when the connection was made."""
 
     @property
     def unsent_bytes(self) -> int:
-        """Written, and not yet taken by the network."""
+        """The number of bytes written but not yet handed to the network."""
 
     @property
     def untaken_bytes(self) -> int:
-        """Written, and not yet taken by the peer, as far as that is known."""
+        """The number of bytes written but not yet received by the peer, as far as is known."""
 
     @property
     def received_bytes(self) -> int:
-        """All that came from the peer, also what is yet to be decrypted."""
+        """The number of bytes received from the peer, including those not yet decrypted."""
 
     def write(self, data: Bytes) -> None:
-        """Send; the buffer is not copied here and must not change until it is on its way."""
+        """Send data. The buffer is not copied and must not change until it has been sent."""
 
     def writeSequence(self, data: Sequence[Bytes]) -> None:
-        """As :meth:`write` of each, and in as few packets as they fill."""
+        """Send several buffers, without copying them, in as few packets as possible."""
 
     def registerProducer(self, producer: IPushProducer, streaming: bool) -> None: ...
 
@@ -66,27 +66,30 @@ class Transport(Protocol):
 
 
 class Listener(Protocol):
-    """A port that is being listened on."""
+    """A listening port."""
 
     @property
     def address(self) -> Address:
-        """Where it listens, with the port that was given out for port 0."""
+        """The listening address. If port 0 was requested, it has the assigned port."""
 
     def close(self) -> Deferred[None]:
-        """Stop accepting; connections that are up stay up."""
+        """Stop accepting connections. Established connections stay open."""
 
 
 class Network(Protocol):
-    """Authenticated, encrypted connections between nodes of one grid.
+    """Authenticated, encrypted connections between the nodes of one grid.
 
-    A protocol object is made only once the peer has proved who it is, and with that identity;
-    nothing above this seam ever sees an unauthenticated byte.
+    A protocol object is built only after the peer has authenticated, and receives the peer's
+    identity. Code above this interface never sees unauthenticated data.
     """
 
     def listen(
         self, address: Address, build: Callable[[Identity], IProtocol]
     ) -> Deferred[Listener]:
-        """:raises filegrid.errors.Unavailable: (in the Deferred) where the port cannot be taken."""
+        """Listen on `address`, and call `build` for each authenticated peer.
+
+        :raises filegrid.errors.Unavailable: (in the Deferred) if the port cannot be bound.
+        """
 
     def connect(
         self,
@@ -95,82 +98,86 @@ class Network(Protocol):
         *,
         timeout_seconds: float,
     ) -> Deferred[IProtocol]:
-        """Fires with the built protocol, its connectionMade called.
+        """Connect to `address`, and fire with the protocol after its connectionMade has run.
 
-        :raises filegrid.errors.Unavailable: (in the Deferred) where nobody answers in time.
-        :raises filegrid.errors.NotPermitted: where the peer's certificate is not of this grid.
+        :raises filegrid.errors.Unavailable: (in the Deferred) if the peer does not answer in time.
+        :raises filegrid.errors.NotPermitted: if the peer's certificate is not from this grid.
         """
 
 
 class File(Protocol):
-    """An open file. Methods block, and run in threads; they raise OSError."""
+    """An open file. Its methods block, so call them in a thread. They raise OSError."""
 
     def pwrite(self, pieces: Sequence[Bytes], offset: int) -> None:
-        """Write all pieces, one after the other, from `offset` on."""
+        """Write all pieces consecutively, starting at `offset`."""
 
     def pwrite_synced(self, pieces: Sequence[Bytes], offset: int) -> None:
-        """As :meth:`pwrite`, and these bytes are durable when it returns: what :meth:`datasync`
-        would do, but a thread gives Python's lock away once, and need not wait for it in between.
+        """Write all pieces at `offset` and make them durable.
+
+        This has the effect of :meth:`pwrite` and :meth:`datasync` for these bytes, but releases and
+        reacquires the GIL only once.
         """
 
     def pread(self, length: int, offset: int) -> bytes:
-        """Up to `length` bytes; fewer only at the end of the file."""
+        """Read `length` bytes at `offset`, or fewer at the end of the file."""
 
     def pread_cached(self, length: int, offset: int) -> Bytes | None:
-        """All `length` bytes where they are in memory, so that it does not block; else None."""
+        """Read `length` bytes from the page cache without blocking, or return None."""
 
     def size(self) -> int: ...
 
     def truncate(self, length: int) -> None: ...
 
     def reserve(self, length: int) -> None:
-        """Take the space of so many bytes from the beginning on, though nothing is written there.
+        """Allocate disk space for the first `length` bytes without writing them.
 
-        :raises OSError: where there is no room, whatever :meth:`Disk.space` says.
+        :raises OSError: if the disk is full, regardless of what :meth:`Disk.space` reports.
         """
 
     def start_writeback(self, offset: int, length: int) -> None:
-        """Begin to move what was written there to the disk; a hint, which may do nothing."""
+        """Start writing a range to disk in the background. This is only a hint."""
 
     def uncache(self) -> None:
-        """Let what is read next come from the disk itself, not from memory; a hint."""
+        """Drop the file from the page cache so that reads hit the disk. This is only a hint."""
 
     def read_no_further(self) -> None:
-        """Let the disk read only what is asked for, nothing ahead of it; a hint."""
+        """Disable read-ahead for this file. This is only a hint."""
 
     def datasync(self) -> None:
-        """Make contents and length durable. After an OSError the contents are lost (R16)."""
+        """Make the contents and length durable. After an OSError, treat them as lost (R16)."""
 
     def close(self) -> None: ...
 
 
 class Lock(Protocol):
-    """A lock that is held; it ends with the process at the latest."""
+    """A held file lock. It is released when it is closed or the process exits."""
 
     def close(self) -> None: ...
 
 
 class Disk(Protocol):
-    """A file system. Paths are absolute. Methods block, and run in threads; they raise OSError."""
+    """A file system with absolute paths. Call its blocking methods in a thread. They raise
+    OSError.
+    """
 
     def create(self, path: str) -> File:
-        """A new file to read and write; FileExistsError where there is one."""
+        """Create a file for reading and writing. Raise FileExistsError if it exists."""
 
     def create_bulk(self, path: str) -> File:
-        """As :meth:`create`, for much that is written in order and not read soon.
+        """Create a file for large sequential writes that will not be read soon.
 
-        What was not synced may not be in the file when it is closed.
+        Data that was not synced may be missing after the file is closed.
         """
 
     def open(self, path: str, *, writable: bool = False) -> File: ...
 
     def settle(self, path: str) -> None:
-        """Let what is read of a file next be what the disk has of it.
+        """Ensure that subsequent reads of a file return what is really on disk.
 
-        After a sync that failed a system may show what was never written, to later processes too,
-        and say of a later sync that it succeeded (Rebello et al., "Can Applications Recover from
-        fsync Failures?", USENIX ATC 2020). So whoever reads what another process appended, and
-        trusts it, does this first. A file that got its name once it was synced needs it not.
+        After a failed sync, the kernel may serve data that was never written, even to later
+        processes, and report success for the next sync (Rebello et al., "Can Applications Recover
+        from fsync Failures?", USENIX ATC 2020). Call this before trusting data that another process
+        appended. It is not needed for a file that was renamed into place after being synced.
         """
 
     def rename(self, source: str, target: str) -> None: ...
@@ -178,83 +185,87 @@ class Disk(Protocol):
     def remove(self, path: str) -> None: ...
 
     def sync_folder(self, path: str) -> None:
-        """Make names that were created, renamed and removed in it durable."""
+        """Make the creations, renames and removals in a folder durable."""
 
     def make_folders(self, path: str) -> None:
-        """With parents, durable; silently where it exists."""
+        """Durably create a folder and its parents, unless it already exists."""
 
     def names(self, path: str) -> list[str]:
-        """What the folder holds, sorted."""
+        """Return the sorted names in a folder."""
 
     def exists(self, path: str) -> bool: ...
 
     def space(self, path: str) -> tuple[int, int]:
-        """Capacity and free bytes of the file system that holds `path`.
+        """Return the capacity and free bytes of the file system that holds `path`.
 
-        None are free where it takes no more files: see :meth:`takes_files`.
+        The free bytes are 0 if the file system is out of inodes: see :meth:`takes_files`.
         """
 
     def takes_files(self, path: str) -> bool:
-        """Whether the file system that holds `path` has room for the names of more files."""
+        """Return whether the file system that holds `path` has free inodes."""
 
     def lock(self, path: str) -> Lock:
-        """Take the lock file at `path`, made where it is missing.
+        """Lock the file at `path`, creating it if necessary.
 
-        :raises BlockingIOError: where another process holds it.
+        :raises BlockingIOError: if another process holds the lock.
         """
 
     def database(self, path: str) -> sqlite3.Connection:
-        """An SQLite database in this file system, usable from any one thread at a time."""
+        """Open an SQLite database. Any thread may use the connection, but only one at a time."""
 
     def copy_database(
         self, database: sqlite3.Connection, path: str, *, without: Sequence[str] = ()
     ) -> None:
-        """All that `database` sees, as a new file, which :meth:`database` opens; not synced.
+        """Copy a snapshot of `database` to a new, unsynced file that :meth:`database` can open.
 
-        :param without: tables of which no row is to be in it, nor a trace of one.
+        Other connections and Python threads keep running during the copy.
 
-        Other connections read and write meanwhile; so do other threads of Python.
+        :param without: tables to leave empty in the copy, with no trace of their rows.
         """
 
 
 class Threads(Protocol):
-    """Where blocking work is done."""
+    """A thread pool for blocking work."""
 
     def run(self, work: Callable[..., T], *args: object) -> Deferred[T]:
-        """Run `work` off the reactor; calls may run at the same time and in any order."""
+        """Run `work` in a thread. Calls may run concurrently and in any order."""
 
     def lane(self, name: str) -> Threads:
-        """One thread of its own: its calls run one after the other, in order."""
+        """Return a dedicated thread that runs its calls one at a time, in order."""
 
 
 class LentFile(Protocol):
-    """A file of another process, open for reading. Methods raise OSError."""
+    """A read-only file descriptor received from another process. Its methods raise OSError."""
 
     def pread(self, length: int, offset: int) -> bytes:
-        """As :meth:`File.pread`."""
+        """Read `length` bytes at `offset`, or fewer at the end of the file."""
 
     def pread_cached(self, length: int, offset: int) -> Bytes | None:
-        """The same, without waiting for a disk: None where it would have to."""
+        """Read `length` bytes from the page cache without blocking, or return None."""
 
     def close(self) -> None: ...
 
 
 class Lending(Protocol):
-    """Open files handed from one process of this machine to another."""
+    """File descriptor passing between processes on one machine."""
 
     def lend(self, file: File) -> tuple[str, bytes]:
-        """Keep the file for whoever asks with the token, once and soon, and close it then.
+        """Offer a file for a short time to the first process that presents the token, then close
+        it.
 
-        :returns: where to ask, and the token.
+        :returns: the address to connect to, and the token.
         """
 
     def borrow(self, where: str, token: bytes) -> LentFile:
-        """Blocks. :raises OSError: where nothing is lent under this token."""
+        """Receive an offered file. This call blocks.
+
+        :raises OSError: if no file is offered under this token.
+        """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runtime:
-    """All that a node knows of the world outside its own memory."""
+    """A node's access to everything outside its own memory."""
 
     clock: IReactorTime
     network: Network
@@ -262,24 +273,24 @@ class Runtime:
     threads: Threads
     random: random.Random
     wall_seconds: Callable[[], float]
-    """Seconds since 1970, for people to read; nothing rests on it."""
+    """The wall clock, in seconds since 1970. It is for display; correctness never depends on it."""
     most_open: int = 1 << 20
-    """Files and connections that this process may have open at once."""
+    """The maximum number of files and connections that this process may have open."""
     lending: Lending | None = None
-    """None where processes share no machine: bytes go over the network then."""
+    """File descriptor passing, or None if all data has to go over the network."""
     revocations: Revocations = field(default_factory=Revocations)
-    """Whom this process neither calls nor answers."""
+    """The revoked certificates. This process neither calls nor answers their holders."""
     known_heads: KnownHeads = field(default_factory=KnownHeads)
     """The head addresses that were learned from the grid, also in earlier runs."""
     secret_bytes: Callable[[int], bytes] = secrets.token_bytes
-    """So many that nobody can guess; :attr:`random` is not made for that."""
+    """A source of cryptographically secure random bytes, which :attr:`random` is not."""
     more_threads: Callable[[], None] = lambda: None
-    """Lets further threads do what waits in :attr:`threads`, as those that there are may hang."""
+    """Add threads to :attr:`threads`, so that queued work proceeds when the existing ones hang."""
     tracer: Tracer = field(default_factory=Tracer)
-    """Knows how long requests take here."""
+    """The collector of request latencies in this process."""
 
     def sleep(self, seconds: float) -> Deferred[None]:
-        """Fires after so long; cancel it to stop waiting."""
+        """Return a Deferred that fires after `seconds`. Cancel it to stop waiting."""
         waking = Deferred[None](lambda _: call.cancel())
         call = self.clock.callLater(seconds, waking.callback, None)
         return waking

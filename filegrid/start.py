@@ -1,15 +1,14 @@
-"""Starting a service under twistd: what goes wrong is said in one line, and twistd exits non-zero.
+"""Start a service under twistd, reporting failures in one line and with a non-zero exit code.
 
-A service that cannot start says so at one of three moments, the earlier the better:
+Startup can fail at three points. The earlier, the better:
 
-1. ``make_service(options)`` raises. twistd has not gone to the background yet: the line is on
-   standard error and the exit code is 1. Settings, certificates and ports are looked at here. It
-   is too early to open databases, to lock files or to start threads: none of these outlives the
-   fork that takes twistd to the background.
-2. ``startService()`` raises. The line is on standard error and in the log, and twistd, also the
-   one that goes to the background, exits with 1.
-3. Later, in the reactor: the service calls :func:`fail_start`. The line is in the log, and on
-   standard error unless twistd is in the background; that process exits with 1.
+1. ``make_service(options)`` raises. twistd has not daemonized yet, so the message goes to standard
+   error and the exit code is 1. Settings, certificates and ports are checked here. It is too early
+   to open databases, lock files or start threads, because they do not survive the fork.
+2. ``startService()`` raises. The message goes to standard error and the log, and twistd exits with
+   1, even if it daemonizes.
+3. The service calls :func:`fail_start` once the reactor runs. The message goes to the log, and to
+   standard error unless twistd has daemonized. The service process exits with 1.
 """
 
 from __future__ import annotations
@@ -39,13 +38,14 @@ _log = Logger()
 
 
 class StartFailed(Exception):
-    """A service did not start; what was wrong has been said."""
+    """A service failed to start. The cause has already been reported."""
 
 
 def maker(module: str, command: str) -> Callable[[Any], IService]:
-    """What twistd calls to make the service of `module`, which has a ``make_service(options)``.
+    """Return the service factory that twistd calls for `module`.
 
-    :param command: what error lines begin with, such as ``filegrid-head``.
+    :param module: the name of a module that defines ``make_service(options)``.
+    :param command: the prefix of error messages, such as ``filegrid-head``.
     """
 
     def make(options: Any) -> IService:
@@ -55,18 +55,18 @@ def maker(module: str, command: str) -> Callable[[Any], IService]:
             service: IService = namedAny(module).make_service(options)
         except (GridError, OSError) as error:
             raise SystemExit(_line(command, error)) from None
-        return _Guarded(command, service, options)
+        return _StartupGuard(command, service, options)
 
     return make
 
 
 def application(role: str, config: Path) -> Any:
-    """For a .tac file: the service of `role` with its sample settings.
+    """Return the Twisted application that runs one service, for use in a .tac file.
 
-    It takes no flags; the variable FILEGRID_CREATE stands for --create.
+    A .tac file takes no flags. Set the environment variable FILEGRID_CREATE instead of --create.
 
     :param role: ``head``, ``chunk``, ``health`` or ``gateway``.
-    :param config: the TOML file, unless the variable FILEGRID_CONFIG names another.
+    :param config: the TOML settings file. The environment variable FILEGRID_CONFIG overrides it.
     """
     module, command = f"filegrid.{role}.plugin", f"filegrid-{role}"
     options = namedAny(module).Options()
@@ -78,29 +78,29 @@ def application(role: str, config: Path) -> Any:
 
 
 def check_port(address: Address) -> None:
-    """Refuse a port that another process listens on, before anything else is done.
+    """Check that `address` is free, so that a port conflict is reported early.
 
-    :raises Unavailable: where `address` cannot be listened on.
+    :raises Unavailable: if the address cannot be listened on.
     """
     family = socket.AF_INET6 if ":" in address.host else socket.AF_INET
     try:
         with socket.socket(family) as probe:
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             probe.bind((address.host, address.port))
-            # Bound is not enough: with SO_REUSEADDR two may bind and only one listen.
+            # Binding is not enough: with SO_REUSEADDR, two sockets can bind but only one listen.
             probe.listen(1)
     except OSError as error:
         raise Unavailable(
-            f"cannot listen here: {error.strerror or error}",
+            f"cannot listen on this address ({error.strerror or error})",
             str(address),
-            advice="stop what uses the port, or change node.listen",
+            advice="stop the process that uses the port, or change node.listen",
         ) from None
 
 
 def fail_start(reactor: Any, command: str, error: BaseException) -> None:
-    """End this twistd: its service could not start after all. Say why, stop, exit with 1."""
-    _say(_line(command, error), error)
-    # twistd exits with 0 whenever its reactor stops: the last word is had behind its back.
+    """Report a startup failure that occurred in the reactor, stop twistd and exit with 1."""
+    _report(_line(command, error), error)
+    # twistd always exits with 0 when its reactor stops, so override the exit code at exit.
     atexit.register(_exit_with_1)
     reactor.callWhenRunning(reactor.stop)
 
@@ -111,24 +111,24 @@ def _exit_with_1() -> None:
     os._exit(1)
 
 
-class _Guarded(MultiService):
-    """The service, and one line in the place of a traceback where it does not start."""
+class _StartupGuard(MultiService):
+    """A wrapper that reports a service's startup failure in one line instead of a traceback."""
 
     def __init__(self, command: str, service: IService, options: Any) -> None:
         super().__init__()  # type: ignore[no-untyped-call]  # Twisted's
         self._command = command
         self._options = options
         service.setServiceParent(self)
-        # twistd puts /dev/null in the place of standard error when it goes to the background.
+        # twistd redirects standard error to /dev/null when it daemonizes.
         self._stderr = None
         with contextlib.suppress(OSError):
             self._stderr = os.dup(2)
 
     def setServiceParent(self, parent: Any) -> None:
-        """Begin to log as the settings say: twistd asks its application for that next."""
+        """Install the configured log observer, which twistd fetches from the application next."""
         super().setServiceParent(parent)  # type: ignore[no-untyped-call]  # Twisted's
         settings = self._options.settings()
-        twistd = self._options.parent or _told_to_twistd()
+        twistd = self._options.parent or _twistd_options()
         if isinstance(parent, Componentized) and twistd is not None:
             as_json = settings.log.format == "json"
             log = log_format.observer(twistd, settings.node.name, as_json=as_json)
@@ -142,7 +142,7 @@ class _Guarded(MultiService):
     def startService(self) -> None:
         with self._one_line():
             super().startService()  # type: ignore[no-untyped-call]  # Twisted's
-        self._let_go_of_stderr()
+        self._close_stderr()
 
     @contextlib.contextmanager
     def _one_line(self) -> Any:
@@ -152,23 +152,22 @@ class _Guarded(MultiService):
             from twisted.internet import reactor
 
             line = _line(self._command, error)
-            _say(line, error, self._stderr)
-            self._let_go_of_stderr()
-            # Threads that were started would keep the process; they end with the reactor.
+            _report(line, error, self._stderr)
+            self._close_stderr()
+            # Running threads would keep the process alive. The shutdown event stops them.
             reactor.fireSystemEvent("shutdown")
-            # What twistd's caller sees is the line; the traceback of a bug is in the log.
+            # The user sees only the message. If this is a bug, the traceback is in the log.
             sys.excepthook = lambda *_: None
             raise StartFailed(line) from None
 
-    def _let_go_of_stderr(self) -> None:
+    def _close_stderr(self) -> None:
         if self._stderr is not None:
             os.close(self._stderr)
             self._stderr = None
 
 
-def _told_to_twistd() -> Any:
-    """The options of the twistd that reads a .tac file, which knows nothing of them; None where
-    there is none."""
+def _twistd_options() -> Any:
+    """Parse twistd's own options, which a .tac file is not given. Return None outside twistd."""
     from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]
 
     options = ServerOptions()
@@ -183,11 +182,11 @@ def _line(command: str, error: BaseException) -> str:
     if isinstance(error, (GridError, OSError)):
         return f"{command}: {one_line(error)}"
     what = f"{type(error).__name__}: {one_line(error)}"
-    return f"{command}: {what}; this is a bug, its traceback is in the log"
+    return f"{command}: {what}; this is a bug, and the traceback is in the log"
 
 
-def _say(line: str, error: BaseException, stderr: int | None = 2) -> None:
-    """Put the line into the log and on standard error."""
+def _report(line: str, error: BaseException, stderr: int | None = 2) -> None:
+    """Write an error message to the log and to standard error."""
     if isinstance(error, (GridError, OSError)):
         _log.critical("{line}", line=line)
     else:

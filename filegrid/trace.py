@@ -1,13 +1,13 @@
-"""Where the time of a request went, at whoever works on it.
+"""Request tracing: record where each node spends its time on a request.
 
-A request gets an id where it comes in: at a gateway, in a command, in a program that uses the
-library. The id goes along with every call that is made for it, to the heads and to the last chunk
-server. Each of them has a :class:`Trace` of its own, in the context of the coroutine that answers,
-and notes there what took time.
+A request gets an id where it enters the system: in a gateway, a command, or a program that uses the
+library. The id is sent with every call made on its behalf, to the heads and down to the last chunk
+server. Each node keeps its own :class:`Trace` in the context of the handling coroutine and records
+timings in it.
 
-Contexts are those of :mod:`contextvars`: they go along with coroutines, and with what these begin,
-but not with what a timer calls. What is done for several requests at once is noted for each of them
-(:func:`joint`).
+Contexts are those of :mod:`contextvars`: coroutines and the work they start inherit them, but timer
+callbacks do not. Work that serves several requests at once is recorded in each of their traces
+(:func:`combine`).
 """
 
 from __future__ import annotations
@@ -18,29 +18,29 @@ from types import TracebackType
 
 from filegrid.protocol.wire.trace_pb2 import Spent
 
-MAX_TOLD = 8
-"""Nodes and calls of which one node tells, those first that took longest."""
+MAX_REPORTED_CALLS = 8
+"""The maximum number of outgoing calls that one node reports, slowest first."""
 
 MAX_NOTES = 256
-"""Kept as they came, which is quick; then they are summed up."""
+"""The number of raw timings that are buffered before they are aggregated."""
 
 _MICRO = 1_000_000
 
 
 class Trace:
-    """One request at one node.
+    """The timings of one request at one node.
 
-    :param now: seconds of a clock that threads may look at.
-    :param wants_all: whether somebody asked where its time goes, however short it is.
-    :ivar moved_bytes: for it, to and from this node.
-    :ivar over: whether it was answered.
+    :param now: a thread-safe clock, in seconds.
+    :param wants_all: whether the caller asked for the timings even if the request is fast.
+    :ivar moved_bytes: the bytes that this node sent and received for the request.
+    :ivar over: whether the request has been answered.
     """
 
-    # There is one for each call, and of most nothing but its beginning and its end is asked for.
+    # Class-level defaults keep traces cheap: every call has one, and most record nothing.
     wants_all = over = False
     moved_bytes = 0
     _others_seconds = 0.0
-    _sums: dict[tuple[str, str], _Sum] | None = None  # of notes that were many
+    _sums: dict[tuple[str, str], _Sum] | None = None  # aggregated timings
 
     def __init__(self, id: int, now: Callable[[], float], wants_all: bool = False) -> None:
         self.id = id
@@ -52,36 +52,36 @@ class Trace:
 
     @property
     def name(self) -> str:
-        """The id as logs and headers have it."""
+        """The id as it appears in logs and headers."""
         return f"{self.id:016x}"
 
     def add(self, part: str, seconds: float, *, is_others: bool = False) -> None:
-        """So much of the time went there.
+        """Record the time spent in one phase.
 
-        :param is_others: this node only waited, for whoever asked or for the next one.
+        :param is_others: whether this node was only waiting, for the caller or for the next node.
         """
         self.asked("", part, seconds)
         if is_others:
             self._others_seconds += seconds
 
     def asked(self, node: str, call: str, seconds: float, spent: Spent | None = None) -> None:
-        """Another node answered a call that was for this request."""
+        """Record a call that another node answered for this request."""
         self._notes.append((node, call, seconds, spent))
         if len(self._notes) > MAX_NOTES:
             self._summed()
 
     def own_seconds(self, seconds: float) -> float:
-        """What of these, from its beginning to its end, this node did not wait for others."""
+        """Return the request's duration, `seconds`, minus the time spent waiting for others."""
         return seconds - self._others_seconds
 
     def spent(self, seconds: float) -> Spent:
-        """All that was noted of a request that took so long."""
+        """Return the timing report for a request that took `seconds`."""
         found = Spent(microseconds=round(seconds * _MICRO))
         for (node, name), one in sorted(self._summed().items(), key=lambda one: -one[1].seconds):
             microseconds = round(one.seconds * _MICRO)
             if not node:
                 found.parts.add(name=name, microseconds=microseconds)
-            elif len(found.asked) < MAX_TOLD:
+            elif len(found.asked) < MAX_REPORTED_CALLS:
                 found.asked.add(
                     node=node,
                     call=name,
@@ -93,7 +93,7 @@ class Trace:
         return found
 
     def _summed(self) -> dict[tuple[str, str], _Sum]:
-        """By node and call, or by nothing and the part."""
+        """Aggregate the timings by (node, call), or by ("", phase) for local phases."""
         sums = self._sums = self._sums or {}
         for node, name, seconds, spent in self._notes:
             sums.setdefault((node, name), _Sum()).add(seconds, spent)
@@ -102,7 +102,7 @@ class Trace:
 
 
 class _Sum:
-    """Of calls of one kind to one node, or of one part."""
+    """The aggregated timings of one kind of call to one node, or of one local phase."""
 
     def __init__(self) -> None:
         self.times = 0
@@ -121,13 +121,13 @@ _CURRENT: ContextVar[Trace | None] = ContextVar("filegrid_trace", default=None)
 
 
 def current() -> Trace | None:
-    """Of the request that is being worked on here; None where it is none, or has ended."""
+    """Return the trace of the current request, or None if there is none or it has finished."""
     trace = _CURRENT.get()
     return None if trace is None or trace.over else trace
 
 
 def enter(trace: Trace | None) -> Token[Trace | None]:
-    """What is begun from here on is for this request, up to :func:`leave`."""
+    """Make `trace` the current trace until :func:`leave` is called."""
     return _CURRENT.set(trace)
 
 
@@ -136,9 +136,9 @@ def leave(token: Token[Trace | None]) -> None:
 
 
 class part:
-    """``with part("disk"):`` notes how long that takes, where a request is being worked on.
+    """A context manager that times one phase of the current request: ``with phase("disk"):``.
 
-    :param is_others: as of :meth:`Trace.add`.
+    :param is_others: whether the phase only waits, for the caller or for the next node.
     """
 
     __slots__ = ("_began_at", "_is_others", "_name", "_trace")
@@ -163,8 +163,8 @@ class part:
             trace.add(self._name, trace.now() - self._began_at, is_others=self._is_others)
 
 
-class _Joint(Trace):
-    """Of what is done for several requests at once. The id of the first one goes along."""
+class _CombinedTrace(Trace):
+    """The trace of work shared by several requests. It propagates the id of the first."""
 
     def __init__(self, traces: Sequence[Trace]) -> None:
         first = traces[0]
@@ -180,9 +180,9 @@ class _Joint(Trace):
             one.asked(node, call, seconds, spent)
 
 
-def joint(traces: Iterable[Trace | None]) -> Trace | None:
-    """One for all of these requests, some of which may have ended, or be none."""
-    going_on = [one for one in dict.fromkeys(traces) if one is not None and not one.over]
-    if len(going_on) < 2:
-        return going_on[0] if going_on else None
-    return _Joint(going_on)
+def combine(traces: Iterable[Trace | None]) -> Trace | None:
+    """Return one trace that records into all of `traces`, ignoring finished ones and None."""
+    active = [one for one in dict.fromkeys(traces) if one is not None and not one.over]
+    if len(active) < 2:
+        return active[0] if active else None
+    return _CombinedTrace(active)

@@ -18,8 +18,8 @@ class Registry(SynchronousTestCase):
         """The manual has each format with its versions, and who reads them."""
         text = DOCS.read_text()
         for one in FORMATS:
-            import_module(one.drawn_in)
-            file = one.drawn_in.replace(".", "/") + ".py"
+            import_module(one.defined_in)
+            file = one.defined_in.replace(".", "/") + ".py"
             versions = "; ".join(
                 f"{number}: {name}"
                 for number, name in one.releases.items()

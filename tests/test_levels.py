@@ -44,38 +44,38 @@ class Later(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.patch(levels, "FIELDS", {"ChunkRef.digest": LATEST, "Command.note": LATEST})
-        levels._has_later.cache_clear()
-        self.addCleanup(levels._has_later.cache_clear)
+        levels._has_gated_fields.cache_clear()
+        self.addCleanup(levels._has_gated_fields.cache_clear)
         chunks = [wire.ChunkRef(id=b"1", digest=b"d"), wire.ChunkRef(id=b"2")]
         publish = wire.Publish(path="/f", chunks=chunks)
         self.entry = journal.Entry(index=7, command=journal.Command(publish=publish))
 
     def test_needed(self) -> None:
         """Only what is set counts."""
-        self.assertEqual(levels.needed(self.entry), LATEST)
+        self.assertEqual(levels.required_level(self.entry), LATEST)
         self.entry.command.publish.chunks[0].ClearField("digest")
-        self.assertEqual(levels.needed(self.entry), Level.FIRST)
+        self.assertEqual(levels.required_level(self.entry), Level.FIRST)
         note = journal.Command(note=journal.Note())
-        self.assertEqual(levels.needed(note), LATEST)
+        self.assertEqual(levels.required_level(note), LATEST)
 
     def test_left_out(self) -> None:
         """A head applies what one of the log's level would, which does not know the field."""
         before = self.entry.SerializeToString()
-        earlier = levels.as_of(self.entry, LATEST - 1)
+        earlier = levels.strip_to_level(self.entry, LATEST - 1)
         self.assertEqual(earlier.index, 7)
         self.assertEqual([one.id for one in earlier.command.publish.chunks], [b"1", b"2"])
         self.assertEqual([one.digest for one in earlier.command.publish.chunks], [b"", b""])
         self.assertEqual(self.entry.SerializeToString(), before)  # others use it too
-        self.assertIs(levels.as_of(self.entry, LATEST), self.entry)
+        self.assertIs(levels.strip_to_level(self.entry, LATEST), self.entry)
 
     def test_not_known(self) -> None:
         """A later level, and a kind of change that nobody here knows, say what to install."""
         later = journal.RaiseLevel(level=LATEST + 1, release="9.9")
         entry = journal.Entry(index=7, command=journal.Command(raise_level=later))
-        error = self.assertRaises(UnsupportedVersion, levels.need_known, entry)
+        error = self.assertRaises(UnsupportedVersion, levels.check_entry_supported, entry)
         self.assertIn("install release 9.9", str(error))
-        self.assertRaises(UnsupportedVersion, levels.need_known, journal.Entry(index=7))
-        levels.need_known(self.entry)
+        self.assertRaises(UnsupportedVersion, levels.check_entry_supported, journal.Entry(index=7))
+        levels.check_entry_supported(self.entry)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""What clients are told: grid.toml. Apart from the services' settings, as each command reads it."""
+"""The client configuration, grid.toml. It is separate from the service settings to load quickly."""
 
 from __future__ import annotations
 
@@ -14,31 +14,34 @@ from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES, Address
 DAY_SECONDS = 86400
 
 MAX_CHUNK_BYTES = 1024**3
-"""Above this, the list of a chunk's block digests (32 bytes for 64 KiB) passes half a mebibyte,
-and every random read of a new chunk begins with fetching it."""
+"""The maximum configurable chunk size. Above it, a chunk's block digests (32 bytes per 64 KiB)
+exceed 512 KiB, and the first random read of a chunk has to fetch them all.
+"""
 
 RACK = r"[A-Za-z0-9._-]{1,64}(/[A-Za-z0-9._-]{1,64}){0,7}"
-RACK_ALLOWED = "names of letters, digits, '.', '_' and '-' with / between them"
+RACK_ALLOWED = "names made of letters, digits, '.', '_' and '-', separated by /"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Tls:
-    """Who this node is, and whom it trusts."""
+    """The node's certificate and the certificate authority that it trusts."""
 
-    certificate: Path = setting("PEM file with this node's certificate and its key")
-    authority: Path = setting("PEM file with the certificate of the grid's authority")
+    certificate: Path = setting("PEM file with this node's certificate and private key")
+    authority: Path = setting("PEM file with the certificate of the grid's certificate authority")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientGrid:
-    """The grid that a client uses."""
+    """The grid that the client connects to."""
 
     id: str = setting(
-        "the grid's id, as in its certificates", pattern=r"[a-z0-9-]{1,64}", allowed="a grid id"
+        "the grid id, as it appears in the grid's certificates",
+        pattern=r"[a-z0-9-]{1,64}",
+        allowed="a grid id",
     )
-    heads: tuple[Address, ...] = setting("HOST:PORT of every head of the grid")
+    heads: tuple[Address, ...] = setting("HOST:PORT of each head")
     chunk_bytes: int = setting(
-        "length of the grid's chunks, for digests of local files",
+        "the grid's chunk size, used to compute the digests of local files",
         default=DEFAULT_CHUNK_BYTES,
         minimum=BLOCK_BYTES,
         maximum=MAX_CHUNK_BYTES,
@@ -48,22 +51,25 @@ class ClientGrid:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Client:
-    """How a client behaves."""
+    """Client behaviour."""
 
     rack: str = setting(
-        "the rack in which it is, as chunk servers say theirs; it reads from near ones",
+        "the client's rack, in the same form as a chunk server's; nearby replicas are read first",
         default="",
         pattern=RACK + "|",
         allowed=RACK_ALLOWED,
     )
     timeout_seconds: float = setting(
-        "how long each operation waits for the grid", default=30.0, minimum=0.1, maximum=DAY_SECONDS
+        "how long an operation waits for the grid before it fails",
+        default=30.0,
+        minimum=0.1,
+        maximum=DAY_SECONDS,
     )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClientConfig:
-    """All that a client is told: grid.toml."""
+    """The contents of grid.toml."""
 
     grid: ClientGrid
     tls: Tls
@@ -71,30 +77,38 @@ class ClientConfig:
 
 
 def load_client(path: Path) -> ClientConfig:
-    """A client's configuration; raises as :func:`filegrid.config.settings.load` does."""
+    """Load a client configuration file. It raises the same errors as
+    :func:`filegrid.config.settings.load`.
+    """
     config = fill(ClientConfig, read_toml(path), source=str(path), base=path.parent)
     if not config.grid.heads:
-        raise InvalidRequest("names no head", f"{path}: grid.heads", advice="give their addresses")
+        raise InvalidRequest(
+            "no heads are listed",
+            f"{path}: grid.heads",
+            advice="add the address of at least one head",
+        )
     return config
 
 
 def find_client_config(explicit: str | None, environ: Mapping[str, str]) -> Path:
-    """Where a client's configuration is: as told, or FILEGRID_GRID, or ./grid.toml, or
-    ~/.config/filegrid/grid.toml, the first that is said or exists.
+    """Return the path of the client configuration file.
 
-    :raises NoSuchPath: where there is none.
+    The order of precedence is `explicit`, $FILEGRID_GRID, ./grid.toml,
+    ~/.config/filegrid/grid.toml.
+
+    :raises NoSuchPath: if the named file does not exist, or none is named or found.
     """
-    told = explicit or environ.get("FILEGRID_GRID")
-    if told:
-        path = expanded(told)
+    named = explicit or environ.get("FILEGRID_GRID")
+    if named:
+        path = expanded(named)
         if not path.exists():
-            raise NoSuchPath("there is no such configuration file", told)
+            raise NoSuchPath("no such configuration file", named)
         return path
     home = environ.get("HOME") or os.path.expanduser("~")  # noqa: PTH111  # it may stay as it is
     for path in (Path("grid.toml"), Path(home) / ".config" / "filegrid" / "grid.toml"):
         if path.exists():
             return path
     raise NoSuchPath(
-        "no grid.toml here, nor in ~/.config/filegrid",
-        advice="name it with --grid FILE or the variable FILEGRID_GRID",
+        "no grid.toml in the current folder or in ~/.config/filegrid",
+        advice="specify one with --grid FILE or the environment variable FILEGRID_GRID",
     )

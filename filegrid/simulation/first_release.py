@@ -18,7 +18,7 @@ from filegrid.head.log.journal import Journal
 from filegrid.head.log.upgrade import Upgrade
 from filegrid.head.service import Head
 from filegrid.head.state.namespace import Namespace
-from filegrid.levels import FIELDS, Level, as_of
+from filegrid.levels import FIELDS, Level, strip_to_level
 from filegrid.protocol.wire import frame_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.replication_pb2 import SnapshotPage
@@ -84,7 +84,7 @@ def _is_later(command: journal.Command) -> bool:
 def _as_known(entry: journal.Entry) -> journal.Entry:
     """The entry as that release sees it."""
     if not _is_later(entry.command):
-        return as_of(entry, Level.FIRST)
+        return strip_to_level(entry, Level.FIRST)
     fault = journal.Entry()
     fault.CopyFrom(entry)
     fault.command.expire_sessions.Clear()  # of none: it changes nothing

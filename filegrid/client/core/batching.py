@@ -17,7 +17,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import Cancelled, Unavailable
 from filegrid.net.tasks import Tasks
-from filegrid.trace import current, enter, joint
+from filegrid.trace import combine, current, enter
 
 T = TypeVar("T")
 
@@ -105,7 +105,7 @@ class Batches(Generic[A]):
                 self._tasks.begin(self._bring(batch))
 
     async def _bring(self, batch: Sequence[A]) -> None:
-        enter(joint(one.trace for one in batch))  # up to the end of this coroutine
+        enter(combine(one.trace for one in batch))  # up to the end of this coroutine
         try:
             await self._carry(batch)
         except CancelledError:

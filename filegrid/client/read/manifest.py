@@ -13,7 +13,7 @@ from filegrid.client.rpc.session import Session
 from filegrid.client.stat import Stat
 from filegrid.errors import IntegrityError, MalformedFrame
 from filegrid.lru import LruCache
-from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, ChunkLayout, Digest, digest_of, part_ends
+from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, ChunkLayout, Digest, digest_of, extent_ends
 from filegrid.protocol.wire import head_pb2 as wire
 
 PAGE_CHUNKS = 512
@@ -60,7 +60,7 @@ class Placed:
 
     def ranges(self) -> Iterator[tuple[Placed, int]]:
         """Each part, and where in this chunk it ends to count."""
-        ends = part_ends([part.start for part in self.parts], self.chunk.length)
+        ends = extent_ends([part.start for part in self.parts], self.chunk.length)
         return zip(self.parts, ends, strict=True)
 
 
@@ -231,7 +231,7 @@ def _add_up(entry: wire.PlacedChunk) -> bool:
     if layout is ChunkLayout.STORED:
         return bool(entry.chunk.id)
     starts = [part.start for part in entry.parts]
-    ends = part_ends(starts, entry.chunk.length)
+    ends = extent_ends(starts, entry.chunk.length)
     return starts[0] <= 0 and all(
         part.start < end <= part.start + part.chunk.length and part.start % BLOCK_BYTES == 0
         for part, end in zip(entry.parts, ends, strict=True)

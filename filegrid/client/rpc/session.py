@@ -25,7 +25,7 @@ from filegrid.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from filegrid.levels import known_by
+from filegrid.levels import supported_level
 from filegrid.model import Address, Identity
 from filegrid.net.rpc.exchange import Answer, expect
 from filegrid.net.tasks import Tasks, gather
@@ -128,7 +128,7 @@ class Session:
     def knows(self, level: int) -> bool:
         """Whether the head that is asked next is of a release that knows this level."""
         best = self._heads.best()
-        return best is not None and known_by(best[1].peer_hello) >= level
+        return best is not None and supported_level(best[1].peer_hello) >= level
 
     def ask_another(self) -> None:
         """The head that was asked last seems to be behind: begin with another one."""

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
 
-from filegrid.model import steps_between
+from filegrid.model import rack_distance
 
 REMEMBERED_SECONDS = 300.0
 """Then a server is measured anew, by one read: it may have moved, or a way have changed."""
@@ -45,7 +45,7 @@ class Nearness:
 
     def distance(self, server: str, rack: str) -> tuple[int, bool]:
         """The smaller the nearer; a server that was not measured yet passes for a near one."""
-        steps = steps_between(self.rack, rack) if self.rack and rack else 0
+        steps = rack_distance(self.rack, rack) if self.rack and rack else 0
         seconds = self._known(server)
         if seconds is None:
             return steps, False

@@ -16,7 +16,7 @@ from filegrid.client.read.content import Content
 from filegrid.client.read.manifest import Placed
 from filegrid.client.servers.context import Context
 from filegrid.hashing import ChunkHasher
-from filegrid.model import BLOCK_BYTES, Chunk, Digest, digest_over, part_ends
+from filegrid.model import BLOCK_BYTES, Chunk, Digest, digest_over, extent_ends
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin, OriginPart
 from filegrid.protocol.wire.values_pb2 import ChunkRef, Publish
@@ -120,7 +120,7 @@ async def look_at_base(context: Context, content: Content, *, takes_parts: bool)
         parts = placed.parts or [placed]
         kept = worth_keeping([part.start for part in parts], length, stat.chunk_bytes)
         parts = [part for part in parts if part.start < kept]
-        ends = part_ends([part.start for part in parts], kept)
+        ends = extent_ends([part.start for part in parts], kept)
         found: dict[int, bytes] = {}
 
         async def look(part: Placed, end: int) -> None:

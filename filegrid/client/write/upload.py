@@ -23,7 +23,7 @@ from filegrid.errors import (
     Unavailable,
     VersionConflict,
 )
-from filegrid.model import Chunk, Digest, digest_over, told_of
+from filegrid.model import Chunk, Digest, digest_over, recovery_attributes
 from filegrid.protocol.wire import chunk_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Bytes
@@ -301,7 +301,7 @@ class Upload:
             place = self._base.place(index) if self._base else self._first_index + index
             origin = chunk_pb2.ChunkOrigin(index=place, chunk_count=chunk_count)
             if origin.index == 0 and self._attributes is not None:
-                origin.attributes.CopyFrom(told_of(self._attributes))
+                origin.attributes.CopyFrom(recovery_attributes(self._attributes))
             if index == 0 and self._base is not None and self._base.kept_bytes:
                 run = self._context.runtime.threads.run
                 added = await run(hash_payload, payload)

@@ -14,7 +14,7 @@ from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.state.tickets import TO_END
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
-from filegrid.levels import RELEASES, Level, known_by, release_of
+from filegrid.levels import RELEASES, Level, release_of, supported_level
 from filegrid.net.rpc.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
@@ -80,7 +80,7 @@ class Tickets(Worker):
         if self._nobody_needs_any:
             return _no_ticket
         hello = caller.link.peer_hello
-        if known_by(hello) < Level.RIGHTS:
+        if supported_level(hello) < Level.RIGHTS:
             raise UnsupportedVersion(
                 f"release {release_of(hello)} cannot read or write files of a grid with grants",
                 caller.peer.name,

@@ -26,9 +26,9 @@ from filegrid.head.servers.internal_session import Deposit
 from filegrid.head.servers.server import Server
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
-from filegrid.levels import Level, known_by
+from filegrid.levels import Level, supported_level
 from filegrid.lru import LruCache
-from filegrid.model import Chunk, ChunkId, ChunkLayout, ContentId, Digest, part_ends
+from filegrid.model import Chunk, ChunkId, ChunkLayout, ContentId, Digest, extent_ends
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Ends, Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -99,7 +99,7 @@ class Wholes(Worker):
     def _able(self) -> Iterator[Server]:
         """Chunk servers that can put parts together; those of the first release cannot."""
         for server in self._roster:
-            if server.link is not None and known_by(server.link.peer_hello) >= Level.PARTS:
+            if server.link is not None and supported_level(server.link.peer_hello) >= Level.PARTS:
                 yield server
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
@@ -194,7 +194,7 @@ class Wholes(Worker):
 
     def _pieces(self, chunk: Chunk) -> list[Assemble.Piece]:
         pieces = []
-        ends = part_ends([part.start for part in chunk.parts], chunk.length)
+        ends = extent_ends([part.start for part in chunk.parts], chunk.length)
         for part, end in zip(chunk.parts, ends, strict=True):
             begin = max(0, part.start)
             sources = [self._writer.hop(name) for name in self._locations.holders(part.chunk)]

@@ -14,7 +14,7 @@ from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
-from filegrid.levels import Level, known_by
+from filegrid.levels import Level, supported_level
 from filegrid.lru import LruCache
 from filegrid.model import Address, Chunk, digest_of
 from filegrid.net.chunks.read import fetch_chunks
@@ -106,7 +106,7 @@ class Hot(Worker):
     async def _fetch(self, content_id: bytes, chunk: Chunk) -> None:
         for name in self._locations.holders(chunk):
             link = self._roster[name].link
-            if link is None or known_by(link.peer_hello) < Level.INLINE:
+            if link is None or supported_level(link.peer_hello) < Level.INLINE:
                 continue
             try:
                 address = Address.parse(self._roster[name].address)

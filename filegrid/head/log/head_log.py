@@ -24,7 +24,7 @@ from filegrid.head.log.entry_cache import Recent
 from filegrid.head.log.journal import Journal
 from filegrid.head.log.state_executor import MAX_APPLIED, StateWork
 from filegrid.head.state.namespace import Namespace
-from filegrid.levels import need_known
+from filegrid.levels import check_entry_supported
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
@@ -118,7 +118,7 @@ class HeadLog:
         index = self._namespace.applied_index + 1
         while found := await self._journal_lane.run(self._journal.read, index, MAX_APPLIED):
             for one in found:
-                need_known(one.entry)
+                check_entry_supported(one.entry)
             self._remember(found)
             self._recent.forget_old()
             index = found[-1].index + 1

@@ -16,7 +16,7 @@ from filegrid.election.quorum import Member
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.state.view import View
-from filegrid.levels import LATEST, RELEASES, Level, known_by, needed, release_of
+from filegrid.levels import LATEST, RELEASES, Level, release_of, required_level, supported_level
 from filegrid.net.election_driver import Council
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import head_pb2
@@ -50,7 +50,11 @@ class Upgrade:
     def link_to(self, member: Member) -> Link | None:
         """The link to a head that can read the log, where it is up."""
         link = self._council.link_to(member)
-        return link if link is not None and known_by(link.peer_hello) >= self._log.level else None
+        return (
+            link
+            if link is not None and supported_level(link.peer_hello) >= self._log.level
+            else None
+        )
 
     def unable(self) -> dict[str, str]:
         """Heads that came too late with a release that cannot read the log any more, and why."""
@@ -73,7 +77,7 @@ class Upgrade:
             found[voter.name] = "it cannot be reached, and has to say which release it runs"
         for member, link in linked.items():
             counts = member in self._log.voters or member.name not in removed
-            if counts and known_by(link.peer_hello if link is not None else None) < level:
+            if counts and supported_level(link.peer_hello if link is not None else None) < level:
                 found[member.name] = f"it needs release {RELEASES[Level(level)]} or a later one"
         return dict(sorted(found.items()))
 
@@ -85,7 +89,7 @@ class Upgrade:
         """
         if self._log.level == LATEST:
             return
-        level = needed(command)
+        level = required_level(command)
         if level <= self._log.level:
             return
         for name, why in self.behind(level).items():

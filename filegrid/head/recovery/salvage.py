@@ -19,7 +19,7 @@ from filegrid.model import (
     ChunkId,
     ContentId,
     Digest,
-    Part,
+    Extent,
     session_of,
 )
 from filegrid.protocol.wire.chunk_pb2 import ChunkHeader
@@ -219,10 +219,10 @@ class Salvage:
             if found not in self._chunks:
                 return None
             if found == one.chunk_id:
-                parts.append(Part(one.start, self._chunks[found]))
+                parts.append(Extent(one.start, self._chunks[found]))
             else:  # it begins where the file's chunk does, and has all that was before this part
-                parts = [Part(0, self._chunks[found])]
-        parts.append(Part(origin.start, Chunk.from_wire(last.chunk)))
+                parts = [Extent(0, self._chunks[found])]
+        parts.append(Extent(origin.start, Chunk.from_wire(last.chunk)))
         return Chunk(ChunkId(b""), origin.whole.length, Digest(origin.whole.digest), tuple(parts))
 
 

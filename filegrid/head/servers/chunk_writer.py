@@ -14,7 +14,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.internal_session import Deposit
 from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
-from filegrid.levels import Level, known_by
+from filegrid.levels import Level, supported_level
 from filegrid.model import Address, Chunk, ChunkId, Digest
 from filegrid.net.chunks.write_batch import store_together
 from filegrid.net.rpc.dial import DataPool
@@ -147,7 +147,7 @@ class ChunkWriter:
             for one in self._capacity.candidates()
             if one.name not in self._avoided_until
             and (link := self._roster[one.name].link) is not None
-            and known_by(link.peer_hello) >= Level.INLINE
+            and supported_level(link.peer_hello) >= Level.INLINE
         ]
 
     def hop(self, name: str) -> Hop:

@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 
-from filegrid.model import steps_between
+from filegrid.model import rack_distance
 
 SPARE_FRACTION = 0.02
 """Of a server's capacity, never promised to new chunks: repair and removal need room (R22)."""
@@ -92,7 +92,7 @@ def along(chosen: Iterable[Candidate], rack: str, racks: Mapping[str, str]) -> l
     """
     left, way = list(chosen), list[Candidate]()
     while left:
-        nearest = min(left, key=lambda one: steps_between(rack, racks[one.name]) if rack else 0)
+        nearest = min(left, key=lambda one: rack_distance(rack, racks[one.name]) if rack else 0)
         left.remove(nearest)
         way.append(nearest)
         rack = racks[nearest.name]

@@ -19,7 +19,7 @@ from filegrid.head.state.redundancy_scheme import (
     decode_scheme,
 )
 from filegrid.head.state.rows import MAX_VARIABLES
-from filegrid.model import Chunk, ChunkId, ContentId, Digest, Part, join_path
+from filegrid.model import Chunk, ChunkId, ContentId, Digest, Extent, join_path
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 from filegrid.storage.backup_file import STORED_AS
@@ -134,10 +134,10 @@ class ChunkView:
         with self.moment():
             return waiting.described(self.reads, self._fresh, places)
 
-    def _parts(self, content_id: bytes, index: int) -> tuple[Part, ...]:
+    def _parts(self, content_id: bytes, index: int) -> tuple[Extent, ...]:
         places = (content_id, first_part(index), first_part(index + 1))
         return tuple(
-            Part(place_of(position)[1] or 0, Chunk(chunk_id, length, digest))
+            Extent(place_of(position)[1] or 0, Chunk(chunk_id, length, digest))
             for position, chunk_id, length, digest in self.reads.execute(_PARTS, places)
         )
 

@@ -32,7 +32,7 @@ from filegrid.head.state.tickets import Tickets
 from filegrid.head.state.trash import Trash
 from filegrid.head.state.tree import Tree
 from filegrid.head.state.uploads import Uploads
-from filegrid.levels import as_of, need_known
+from filegrid.levels import check_entry_supported, strip_to_level
 from filegrid.model import split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
@@ -178,13 +178,13 @@ class Changes:
         :raises UnsupportedVersion: where only a later release can apply it.
         """
         now = self._registers.now
-        entry = as_of(entry, now.level)
+        entry = strip_to_level(entry, now.level)
         command = entry.command
         kind = command.WhichOneof("change") or ""
         change = getattr(command, kind, None)
         alone = kind not in _TOGETHER
         if alone:
-            need_known(entry)
+            check_entry_supported(entry)
             self._write()
         now.log_time_ms = max(now.log_time_ms, command.log_time_ms)
         try:

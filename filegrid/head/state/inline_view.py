@@ -13,7 +13,7 @@ from filegrid.head.state import policies
 from filegrid.head.state.inline import Fresh, Place
 from filegrid.head.state.nodes import names_to, told_path
 from filegrid.head.state.rows import read_rows
-from filegrid.model import join_path, told_of
+from filegrid.model import join_path, recovery_attributes
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 
@@ -95,6 +95,6 @@ def described(
             written_ms=mtime_ms,
         )
         if attributes and position == 0:
-            origin.attributes.CopyFrom(told_of(wire.Attributes.FromString(attributes)))
+            origin.attributes.CopyFrom(recovery_attributes(wire.Attributes.FromString(attributes)))
         found[content_id, position] = Waiting(data, digest, origin, spread)
     return [found[place] for place in wanted if place in found]

@@ -15,7 +15,7 @@ from contextlib import contextmanager
 
 from filegrid.errors import IntegrityError
 from filegrid.head.state.schema import read_registers, set_level
-from filegrid.levels import RELEASES, Level, need_level
+from filegrid.levels import RELEASES, Level, check_level_supported
 from filegrid.protocol.wire.replication_pb2 import SnapshotPage, SnapshotValue
 
 ROWS_PER_PAGE = 512
@@ -91,7 +91,7 @@ def load(database: sqlite3.Connection, read: Callable[[int], bytes]) -> None:
         while start := read(_LENGTH.size):
             page = SnapshotPage.FromString(read(_LENGTH.unpack(start)[0]))
             if page.level:
-                need_level(page.level, page.release)
+                check_level_supported(page.level, page.release)
                 level = page.level
                 continue
             if page.table not in known:

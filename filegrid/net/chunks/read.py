@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from filegrid.errors import GridError, MalformedFrame, from_fault
-from filegrid.levels import Level, known_by
+from filegrid.levels import Level, supported_level
 from filegrid.model import Address, Chunk, ChunkId
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.rpc.exchange import expect
@@ -90,7 +90,7 @@ async def fetch_ranges(
     :param ranges: where each begins, and how long it is; with one question where the server knows.
     """
     link = await pool.acquire(address)
-    at_once = len(ranges) if known_by(link.peer_hello) >= Level.INLINE else 1
+    at_once = len(ranges) if supported_level(link.peer_hello) >= Level.INLINE else 1
     found: list[memoryview] = []
     try:
         for start in range(0, len(ranges), at_once):

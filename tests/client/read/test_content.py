@@ -244,7 +244,7 @@ class Together(GridCase):
 
     def test_first_release(self) -> None:
         """Its servers know of one range at a time, and are asked so."""
-        self.patch(read, "known_by", lambda hello: Level.FIRST)
+        self.patch(read, "supported_level", lambda hello: Level.FIRST)
         self.read_many()
 
     def test_damaged(self) -> None:

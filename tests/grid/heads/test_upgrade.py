@@ -98,8 +98,8 @@ class Upgrading(HeadsCase):
     def test_too_early(self) -> None:
         """What an old head does not know is refused, by the name of that head, and works later."""
         self.patch(levels, "FIELDS", {"Command.make_folder": LATEST})
-        levels._has_later.cache_clear()
-        self.addCleanup(levels._has_later.cache_clear)
+        levels._has_gated_fields.cache_clear()
+        self.addCleanup(levels._has_gated_fields.cache_clear)
         self.upgrade(self.grid.heads[0])
         self.upgrade(self.grid.heads[1])
         self.run_(self.operator.hand_over("head-1"))

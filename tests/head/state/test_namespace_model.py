@@ -28,7 +28,7 @@ from filegrid.model import (
     Chunk,
     ChunkId,
     Digest,
-    Part,
+    Extent,
     digest_of,
     digest_over,
 )
@@ -181,8 +181,8 @@ class Comparison(RuleBasedStateMachine):
         index, start = data.draw(st.integers(0, len(chunks) - 1)), blocks * BLOCK_BYTES
         added = self.grid.new_chunk(CHUNK_BYTES - start)
         digest = Digest(blake3(added.id).digest())
-        parts = chunks[index].parts or (Part(0, chunks[index]),)
-        parts = (*(part for part in parts if part.start < start), Part(start, added))
+        parts = chunks[index].parts or (Extent(0, chunks[index]),)
+        parts = (*(part for part in parts if part.start < start), Extent(start, added))
         whole = Chunk(ChunkId(b""), CHUNK_BYTES, digest, parts)
         outcome = self.grid.put(
             text(path),
