@@ -1,7 +1,7 @@
-"""Which segment gives back the space of removed chunks, and what of it moves next.
+"""Segment compaction: choose the segment to reclaim space from, and the records to move next.
 
-What still counts in it moves to the segment that is being filled, the last record first, and the
-file is cut behind what is left. So no more space is taken at any time than for one step.
+Live records move to the active segment, last record first, and the file is truncated after each
+step. Compaction therefore never needs more extra space than one step takes.
 """
 
 from __future__ import annotations
@@ -14,37 +14,40 @@ from filegrid.chunk.segment import Segment
 from filegrid.runtime import File
 
 MIN_LIVE_FRACTION = 0.5
-"""Of a segment's full length, under which it is compacted: each byte is moved once, on average,
-for each byte that is freed."""
+"""A segment is compacted when its live data falls below this fraction of a full segment. On
+average, one byte is then moved for each byte freed.
+"""
 
 MAX_DEAD_FRACTION = 0.1
-"""Of a segment's full length, while removed chunks take more space than new ones could: whoever
-removes files from a full disk wants all of that back, though up to nine bytes move for each."""
+"""The fraction of a full segment that may be dead while removed chunks occupy more than the free
+space. A user who deletes files from a full disk wants the space back, even if up to nine bytes are
+moved for each byte freed.
+"""
 
 
 def emptiest(
-    segments: Collection[Segment], active: Segment | None, segment_bytes: int, room_bytes: int
+    segments: Collection[Segment], active: Segment | None, segment_bytes: int, available_bytes: int
 ) -> Segment | None:
-    """The segment that is the most worth compacting; None where none is.
+    """Return the segment that is most worth compacting, or None if there is none.
 
-    :param active: the one being filled, which is left alone while it is merely short.
-    :param room_bytes: how much new chunks may take.
+    :param active: the segment being filled, which is not compacted merely for being small.
+    :param available_bytes: the space available for new chunks.
     """
-    is_short = sum(one.dead_bytes for one in segments) > room_bytes
-    most_dead = MAX_DEAD_FRACTION if is_short else 1 - MIN_LIVE_FRACTION
+    is_short = sum(one.dead_bytes for one in segments) > available_bytes
+    max_dead = MAX_DEAD_FRACTION if is_short else 1 - MIN_LIVE_FRACTION
     worth = [
         one
         for one in segments
-        if one.dead_bytes > most_dead * segment_bytes
+        if one.dead_bytes > max_dead * segment_bytes
         or (one is not active and one.live_bytes < MIN_LIVE_FRACTION * segment_bytes)
     ]
     return min(worth, key=lambda one: one.live_bytes, default=None)
 
 
-class Leaving:
-    """A segment on its way out.
+class Compaction:
+    """The progress of compacting one segment.
 
-    :param entries: all that counts in it.
+    :param entries: all live records in the segment.
     """
 
     def __init__(self, where: Segment, entries: Iterable[Entry]) -> None:
@@ -54,27 +57,27 @@ class Leaving:
 
     @property
     def end(self) -> int:
-        """Behind this nothing of the file is needed."""
+        """The offset after which the file holds nothing that is still needed."""
         return max(self._stays_until, self.left[-1].end if self.left else 0)
 
-    def take(self, most_bytes: int, room_bytes: int) -> list[Entry]:
-        """What moves next: one record at least, but none that does not fit into the room."""
+    def take(self, most_bytes: int, available_bytes: int) -> list[Entry]:
+        """Take the next records to move: at least one, but only as many as fit the free space."""
         taken: list[Entry] = []
         size = 0
         while self.left:
             size += self.left[-1].size
-            if size > room_bytes or (taken and size > most_bytes):
+            if size > available_bytes or (taken and size > most_bytes):
                 break
             taken.append(self.left.pop())
         return taken
 
     def keep(self, damaged: Iterable[Entry]) -> None:
-        """These stay where they are, to be put aside."""
+        """Leave damaged records in place so that they can be quarantined."""
         self._stays_until = max([self._stays_until, *(entry.end for entry in damaged)])
 
 
 def read_back(where: Segment, entry: Entry, file: File, size: int) -> Content | None:
-    """A record as it is to be written elsewhere; None where it is damaged."""
+    """Read and verify a record for rewriting elsewhere. Return None if it is damaged."""
     found = record.decode(where.key, file, entry.record_at, size)
     content = segment.read_back(entry, file)
     if found is None or found.entry != entry or content is None:

@@ -1,4 +1,4 @@
-"""The fence: the highest (lineage, epoch) whose orders this chunk server has obeyed (R13).
+"""The fence: the highest (lineage, epoch) from which this chunk server accepted an order (R13).
 
 The file, big-endian:
 
@@ -37,12 +37,12 @@ _CHECKSUM_BYTES = 16
 
 
 class Fence:
-    """Refuses heads that no longer lead, also after a restart.
+    """A durable guard that rejects orders from former leaders.
 
-    :param path: of its file, in a data folder.
+    :param path: the fence file in the data folder.
 
-    An order is obeyed only after :meth:`admit` let it pass and, where that says so, after
-    :meth:`store`.
+    An order may run only after :meth:`admit` has accepted it and, if that returned True, after
+    :meth:`store` has completed.
     """
 
     def __init__(self, disk: Disk, path: str) -> None:
@@ -53,11 +53,11 @@ class Fence:
         self.highest = self._stored
 
     def load(self) -> None:
-        """Read what was stored; without a file no order was ever obeyed.
+        """Load the stored fence. A missing file means that no order was ever accepted.
 
-        :raises IntegrityError: where the file is damaged.
-        :raises UnsupportedVersion: where a newer release wrote it.
-        :raises DiskFailed: where it cannot be read.
+        :raises IntegrityError: if the file is damaged.
+        :raises UnsupportedVersion: if a newer release wrote the file.
+        :raises DiskFailed: if the file cannot be read.
         """
         with grid_errors(self._path):
             try:
@@ -67,27 +67,27 @@ class Fence:
         self._stored = self.highest = _decode(content, self._path)
 
     def admit(self, lineage: int, epoch: Epoch) -> bool:
-        """Let an order pass, and no older one after it.
+        """Accept an order, and reject orders from earlier epochs from now on.
 
-        :returns: whether :meth:`store` has to come before the order is obeyed.
-        :raises StaleEpoch: where a later head was obeyed before.
+        :returns: whether :meth:`store` must be called before the order runs.
+        :raises StaleEpoch: if an order from a later epoch was already accepted.
         """
         if (lineage, epoch) < self.highest:
             lineage_now, epoch_now = self.highest
             raise StaleEpoch(
-                f"an order of epoch {epoch} in lineage {lineage}, and epoch {epoch_now} "
-                f"in lineage {lineage_now} was obeyed",
+                f"the order is from epoch {epoch} of lineage {lineage}, but this server has "
+                f"already accepted epoch {epoch_now} of lineage {lineage_now}",
                 self._path,
-                advice="another head leads now",
+                advice="another head is now the leader",
             )
         self.highest = (lineage, epoch)
         return self.highest != self._stored
 
     def store(self) -> None:
-        """Make what was admitted durable. Blocks.
+        """Make the highest accepted epoch durable. This call blocks.
 
-        :raises NoSpace: where the disk is full.
-        :raises DiskFailed: where it failed; the order must not be obeyed.
+        :raises NoSpace: if the disk is full.
+        :raises DiskFailed: if the write failed. The order must not run.
         """
         with self._storing, grid_errors(self._path):
             highest = self.highest
@@ -102,8 +102,9 @@ class Fence:
             is_full = error.errno in (errno.ENOSPC, errno.EDQUOT)
             if not is_full or not self._disk.exists(self._path):
                 raise
-            # Without the fence nothing could be removed, and the disk stay full (R22). The file has
-            # its place there, in one sector: a loss of power leaves its old contents or the new.
+            # Deletions need the fence, so a full disk would stay full (R22). Overwriting in place
+            # is safe: the file fits in one sector, so a power loss leaves the old or the new
+            # contents.
             with closing(self._disk.open(self._path, writable=True)) as file:
                 file.pwrite([content], 0)
                 file.datasync()
@@ -118,15 +119,17 @@ def _decode(content: bytes, path: str) -> tuple[int, Epoch]:
     fields, checksum = content[: _FIELDS.size], content[_FIELDS.size :]
     if blake3(fields).digest(_CHECKSUM_BYTES) != checksum or not fields.startswith(_MAGIC):
         raise IntegrityError(
-            "the fence is damaged, so that an old head could be obeyed",
+            "the fence file is damaged, so this server cannot reject orders from a former leader",
             path,
-            advice="see that only one head leads, then move this file aside and start again",
+            advice="make sure that only one head is the leader, then move this file aside and "
+            "restart",
         )
     _, version, lineage, epoch = _FIELDS.unpack(fields)
     if version > _FORMAT_VERSION:
         raise UnsupportedVersion(
-            f"the fence has format {version}, and this release reads up to {_FORMAT_VERSION}",
+            f"the fence file has format {version}, but this release reads only up to "
+            f"{_FORMAT_VERSION}",
             path,
-            advice="start the release that wrote it",
+            advice="run the release that wrote it",
         )
     return lineage, Epoch(epoch)

@@ -1,4 +1,4 @@
-"""A chunk server's links to the heads: joining, and telling what came and went."""
+"""A chunk server's links to the heads: registration and inventory change reports."""
 
 from __future__ import annotations
 
@@ -22,30 +22,34 @@ from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import Runtime
 
 MAX_CHANGES = 256
-"""Chunks in one message; more wait for the next. A head takes some milliseconds for them."""
+"""The maximum number of chunks in one report. A head processes that many in a few milliseconds."""
 
 FOLLOWER_SECONDS = 2.0
-"""How late a head that only follows may hear of changes: told of each group of small files at once,
-it and we would spend more on telling than on the files. The leader is told at once: whoever writes
-a file may read it a moment later. So is a new one, when it asks for the first heartbeat."""
+"""How long change reports to a follower may be delayed for batching. Reporting each group of small
+files at once would cost more than storing the files. Reports to the leader are not delayed, because
+a client may read a file right after writing it. A new leader gets the pending reports when it
+requests its first heartbeat.
+"""
 
 ANSWER_SECONDS = 10.0
 
 MIN_PAUSE_SECONDS = 0.5
 MAX_PAUSE_SECONDS = 10.0
-"""Between two tries to join a head that refuses us: as a copy of another machine, for ever."""
+"""The longest pause between attempts to join a head that rejects this server. The rejection may be
+permanent, for example if this server is a clone of another.
+"""
 
 LEAVE_SECONDS = 1.0
-"""Whoever stops this server waits for it."""
+"""The timeout for announcing a shutdown. It is short because stopping the server waits for it."""
 
 _log = Logger()
 
 
 class HeadLinks:
-    """One kept link to each head. This server joins over it and then tells its changes.
+    """One persistent link to each head, over which this server joins and reports changes.
 
-    :param methods: what the head may ask over the link.
-    :param join: what to say at joining, made anew each time.
+    :param methods: the requests that a head may send over the link.
+    :param join: builds the join request for each attempt.
     """
 
     def __init__(
@@ -64,7 +68,7 @@ class HeadLinks:
         self._inventory = inventory
         self._join = join
         self._run = run
-        self._told: dict[Link, _Telling] = {}
+        self._reporters: dict[Link, _ChangeReporter] = {}
         self._leader: Link | None = None
         self._joining = Tasks("joining a head")
         dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=self)
@@ -75,102 +79,115 @@ class HeadLinks:
         self._diallers.start()
 
     async def stop(self) -> None:
-        """Take leave of all heads that can be reached, so that nobody takes this for a crash."""
+        """Announce the shutdown to all reachable heads so that they do not treat it as a crash."""
         await self._joining.stop()
-        joined = [link for link, telling in self._told.items() if telling.joined]
-        await gather(self._say_leave(link) for link in joined)
+        joined = [link for link, reporter in self._reporters.items() if reporter.joined]
+        await gather(self._send_leave(link) for link in joined)
         await self._diallers.stop()
 
     @property
     def has_leader(self) -> bool:
-        """Whether a head that gives orders is linked."""
-        return self._leader is not None and self._leader in self._told
+        """Whether this server has a link to the leader."""
+        return self._leader is not None and self._leader in self._reporters
 
     def joined(self) -> list[wire.JoinedHead]:
-        """The heads that have taken this server in, and know what it holds or ask for it."""
+        """Return the heads that have accepted this server and have, or are fetching, its
+        inventory.
+        """
         return [
             wire.JoinedHead(name=link.peer.name, boot_count=link.peer_hello.boot_count)
-            for link, telling in self._told.items()
-            if telling.joined and link.peer_hello is not None
+            for link, reporter in self._reporters.items()
+            if reporter.joined and link.peer_hello is not None
         ]
 
     def learn(self, addresses: Iterable[str]) -> None:
-        """Join the heads too that were added since this server was configured."""
+        """Also join heads that were added after this server was configured."""
         self._diallers.learn(map(Address.parse, addresses))
 
     def leads(self, link: Link) -> None:
-        """The head on this link gives orders: it is told of changes at once."""
+        """Mark the head on this link as the leader, which receives change reports without delay."""
         if self._leader is link:
             return
-        for each, telling in self._told.items():
-            telling.leads = each is link
+        for each, reporter in self._reporters.items():
+            reporter.leads = each is link
         self._leader = link
-        if link in self._told:
-            self._told[link].hurry()
+        if link in self._reporters:
+            self._reporters[link].reschedule()
 
-    def tell_all(self, link: Link) -> bool:
-        """Send what has changed and waits, before anything else that this link is to carry; False
-        where the head at its other end is not told of changes yet."""
-        telling = self._told.get(link)
-        if telling is None or not telling.joined:
+    def flush_changes(self, link: Link) -> bool:
+        """Send pending change reports ahead of any later message on this link.
+
+        Return False if this server has not joined that head yet.
+        """
+        reporter = self._reporters.get(link)
+        if reporter is None or not reporter.joined:
             return False
-        telling.tell_all()
+        reporter.flush_changes()
         return True
 
     def link_up(self, link: Link) -> None:
-        if any(one.peer == link.peer for one in self._told):
-            # It is dialled under two addresses, and would take the one link for a second body.
-            raise DuplicateName("this head is linked already", link.peer.name)
-        # Listening begins before the head can ask for the inventory, so nothing falls between.
-        telling = self._told[link] = _Telling(self._runtime, link, self._run)
-        telling.forget = self._inventory.listen(telling.add)
-        self._joining.begin(self._say_join(link))
+        if any(one.peer == link.peer for one in self._reporters):
+            # The head was dialled at two addresses, and would take a second link for a clone.
+            raise DuplicateName("a link to this head already exists", link.peer.name)
+        # Subscribe before the head can request the inventory, so that no change is missed.
+        reporter = self._reporters[link] = _ChangeReporter(self._runtime, link, self._run)
+        reporter.unsubscribe = self._inventory.listen(reporter.add)
+        self._joining.begin(self._send_join(link))
 
     def link_down(self, link: Link, error: GridError) -> None:
-        telling = self._told.pop(link, None)
-        if telling is not None:
-            telling.stop()
+        reporter = self._reporters.pop(link, None)
+        if reporter is not None:
+            reporter.stop()
 
-    async def _say_join(self, link: Link) -> None:
-        pause_seconds, told = MIN_PAUSE_SECONDS, ""
-        while (telling := self._told.get(link)) is not None:
-            telling.begin()
+    async def _send_join(self, link: Link) -> None:
+        pause_seconds, last_error = MIN_PAUSE_SECONDS, ""
+        while (reporter := self._reporters.get(link)) is not None:
+            reporter.begin()
             try:
                 joined = await link.call(self._join(), wire.Joined, timeout_seconds=ANSWER_SECONDS)
             except GridError as error:
-                if link.alive and str(error) != told:
-                    told = str(error)
-                    _log.error("{head} does not take this server: {why}", head=link.peer, why=told)
+                if link.alive and str(error) != last_error:
+                    last_error = str(error)
+                    _log.error(
+                        "{head} refused to register this server: {why}",
+                        head=link.peer,
+                        why=last_error,
+                    )
                 await self._runtime.sleep(pause_seconds)
                 pause_seconds = min(2 * pause_seconds, MAX_PAUSE_SECONDS)
                 continue
             self.learn(joined.heads)
-            if link in self._told:
-                telling.start()
+            if link in self._reporters:
+                reporter.start()
             return
 
-    async def _say_leave(self, link: Link) -> None:
+    async def _send_leave(self, link: Link) -> None:
         try:
             leave = wire.Leave(run=self._run)
             await link.call(leave, frame_pb2.Done, timeout_seconds=LEAVE_SECONDS)
         except GridError as error:
-            _log.info("{head} was not told of the stop: {error}", head=link.peer, error=error)
+            _log.info(
+                "could not notify {head} of the shutdown: {error}", head=link.peer, error=error
+            )
 
 
-class _Telling:
-    """Changes on their way to one head, in order, gathered meanwhile. Nothing answers them: they
-    come over the link as they went, or it is lost, and we join anew with all that we have."""
+class _ChangeReporter:
+    """Batches inventory changes and sends them to one head in order.
 
-    forget: Callable[[], None]
+    Reports are not acknowledged. Either they arrive in order, or the link is lost and this server
+    joins again with its full inventory.
+    """
+
+    unsubscribe: Callable[[], None]
 
     def __init__(self, runtime: Runtime, link: Link, run: int) -> None:
         self._clock = runtime.clock
         self._link = link
-        self._waiting: list[wire.Changes] = []
+        self._pending: list[wire.Changes] = []
         self._run = run
         self._started = False
         self._sending = False
-        self._is_behind = False  # more waited than goes into one message
+        self._is_behind = False  # the pending changes did not fit in one message
         self._soon: IDelayedCall | None = None
         self.leads = False
 
@@ -179,70 +196,70 @@ class _Telling:
         return self._started
 
     def add(self, change: wire.Changes) -> None:
-        self._waiting.append(change)
-        self._tell_soon()
+        self._pending.append(change)
+        self._schedule_send()
 
     def begin(self) -> None:
-        """We are about to join: the head asks for all that is here, and then needs what follows."""
-        self._waiting.clear()
+        """Drop pending changes before joining, since the head will fetch the full inventory."""
+        self._pending.clear()
 
     def start(self) -> None:
         self._started = True
-        self._tell_soon()
+        self._schedule_send()
 
     def stop(self) -> None:
-        self.forget()
-        self._waiting.clear()
+        self.unsubscribe()
+        self._pending.clear()
         if self._soon is not None and self._soon.active():
             self._soon.cancel()
 
-    def hurry(self) -> None:
-        """Tell now what waits."""
-        self._forget_timer()
-        self._tell_soon()
+    def reschedule(self) -> None:
+        """Schedule the pending changes again, without the follower delay if this is the leader."""
+        self._cancel_timer()
+        self._schedule_send()
 
-    def tell_all(self) -> None:
-        """Tell what waits within this turn."""
-        self._forget_timer()
-        while self._waiting:
+    def flush_changes(self) -> None:
+        """Send all pending changes synchronously."""
+        self._cancel_timer()
+        while self._pending:
             self._link.tell(self._next_message())
 
-    def _forget_timer(self) -> None:
+    def _cancel_timer(self) -> None:
         if self._soon is not None:
             self._soon.cancel()
             self._soon = None
 
-    def _tell_soon(self) -> None:
-        if self._started and not self._sending and self._soon is None and self._waiting:
+    def _schedule_send(self) -> None:
+        if self._started and not self._sending and self._soon is None and self._pending:
             delay_seconds = 0 if self.leads or self._is_behind else FOLLOWER_SECONDS
-            self._soon = self._clock.callLater(delay_seconds, self._tell)
+            self._soon = self._clock.callLater(delay_seconds, self._send)
 
-    def _tell(self) -> None:
+    def _send(self) -> None:
         self._soon = None
         self._link.tell(self._next_message())
-        self._sending = True  # until the link takes more: a head may be slow
+        self._sending = True  # until the link has drained, because a head may be slow
         drained = Deferred.fromCoroutine(self._link.drained())
-        drained.addCallbacks(lambda _: self._go_on(), lambda failure: failure.trap(GridError))
+        drained.addCallbacks(lambda _: self._resume(), lambda failure: failure.trap(GridError))
 
-    def _go_on(self) -> None:
+    def _resume(self) -> None:
         self._sending = False
-        self._tell_soon()
+        self._schedule_send()
 
     def _next_message(self) -> wire.Changes:
-        """The changes that wait, up to the first that is of a chunk already in the message.
+        """Take pending changes for one message, stopping before any chunk that it already lists.
 
-        A message has no order between coming and going, so each chunk is in it once.
+        A message does not order additions and removals, so a chunk may appear in it only once.
         """
         message = wire.Changes(run=self._run)
         named: set[bytes] = set()
-        for count, change in enumerate(self._waiting):
+        for count, change in enumerate(self._pending):
             ids = [ref.id for ref in change.added] + [*change.removed, *change.damaged]
             if count and (len(named) + len(ids) > MAX_CHANGES or not named.isdisjoint(ids)):
-                del self._waiting[:count]
+                del self._pending[:count]
                 self._is_behind = True
                 return message
             named.update(ids)
             message.MergeFrom(change)
-        self._waiting.clear()
+        self._pending.clear()
         self._is_behind = False
         return message

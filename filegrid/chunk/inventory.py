@@ -1,8 +1,8 @@
-"""What a chunk server holds, as one truth.
+"""The authoritative in-memory list of the chunks that a chunk server holds.
 
-It is changed and read on the reactor's turn only, so that a page of it and the changes sent beside
-it never contradict each other (R17). A chunk enters once it is sealed on disk, and leaves before
-its file does.
+The inventory is read and changed only on the reactor thread, so its pages and change reports never
+contradict each other (R17). A chunk is added after it is sealed on disk, and removed before its
+file is deleted.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 
 
 class Inventory:
-    """Chunks by id, in the order of the ids, and the changes that heads have yet to hear of.
+    """The server's chunks, ordered by id, with notifications of every change.
 
-    :ivar bytes: the lengths of all together.
-    :ivar lost_disks: how many disks are away; what they hold is not in here, and may come back.
+    :ivar bytes: the total length of all chunks.
+    :ivar lost_disks: the number of unavailable disks. Their chunks are not listed, but may return.
     """
 
     def __init__(self, chunks: Iterable[Chunk]) -> None:
@@ -38,13 +38,13 @@ class Inventory:
         return list(self._order)
 
     def page(self, after: bytes, limit: int) -> tuple[list[Chunk], bool]:
-        """The next chunks in order, and whether there are more."""
+        """Return up to `limit` chunks whose ids follow `after`, and whether more remain."""
         start = bisect_right(self._order, ChunkId(after)) if after else 0
         ids = self._order[start : start + limit]
         return [self._chunks[chunk_id] for chunk_id in ids], start + limit < len(self._order)
 
     def listen(self, listener: Callable[[wire.Changes], None]) -> Callable[[], None]:
-        """Hear of each change from now on; call what is returned to stop."""
+        """Subscribe to changes. Return a function that unsubscribes."""
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 
@@ -57,27 +57,29 @@ class Inventory:
             self._chunks[chunk.id] = chunk
             self.bytes += chunk.length - (before.length if before is not None else 0)
             change.added.add(id=chunk.id, length=chunk.length, digest=chunk.digest)
-        self._tell(change)
+        self._notify(change)
 
     def remove(self, chunk_id: bytes) -> Chunk | None:
-        """It is to be deleted."""
+        """Remove a chunk that is about to be deleted."""
         chunk = self._drop(chunk_id)
         if chunk is not None:
-            self._tell(wire.Changes(removed=[chunk_id]))
+            self._notify(wire.Changes(removed=[chunk_id]))
         return chunk
 
     def condemn(self, chunk_id: bytes) -> Chunk | None:
-        """It was found damaged and is served no more."""
+        """Remove a chunk and report it as damaged."""
         chunk = self._drop(chunk_id)
         if chunk is not None:
-            self._tell(wire.Changes(damaged=[chunk_id]))
+            self._notify(wire.Changes(damaged=[chunk_id]))
         return chunk
 
-    def lose_disks(self, count: int) -> None:
-        """So many are away now: told before their chunks go, and after they are back."""
+    def set_lost_disks(self, count: int) -> None:
+        """Report the number of lost disks: before their chunks are removed, and after they
+        return.
+        """
         if count != self.lost_disks:
             self.lost_disks = count
-            self._tell(wire.Changes(lost_disks=count))
+            self._notify(wire.Changes(lost_disks=count))
 
     def _drop(self, chunk_id: bytes) -> Chunk | None:
         chunk = self._chunks.pop(ChunkId(chunk_id), None)
@@ -86,6 +88,6 @@ class Inventory:
             self.bytes -= chunk.length
         return chunk
 
-    def _tell(self, change: wire.Changes) -> None:
+    def _notify(self, change: wire.Changes) -> None:
         for listener in list(self._listeners):
             listener(change)

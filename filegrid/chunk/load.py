@@ -1,4 +1,4 @@
-"""What a chunk server reports of its machine and its work."""
+"""Load measurement and transfer limits for a chunk server."""
 
 from __future__ import annotations
 
@@ -12,34 +12,35 @@ from filegrid.errors import Busy
 from filegrid.trace import current
 
 MIN_INTERVAL_SECONDS = 0.5
-"""Rates over less would jump; heartbeats that come faster get the last ones again."""
+"""The shortest interval over which rates are computed. Faster heartbeats repeat the last values."""
 
 MAX_TRANSFERS = 128
-"""At once; each may hold some MiB. The next is answered "busy"."""
+"""The limit on concurrent transfers, each of which may buffer a few MiB. Others get ``Busy``."""
 
-MAX_OF_ONE = 96
-"""Of these for one peer, by its certificate: whatever it does, others are served."""
+MAX_TRANSFERS_PER_PEER = 96
+"""The limit on concurrent transfers per peer certificate, so that one peer cannot starve others."""
 
 BUSY_SECONDS = 0.2
 
-CLIENTS_GONE_SECONDS = 1.0
-"""After the last of its requests a client may have another one."""
+CLIENT_IDLE_SECONDS = 1.0
+"""How long a client counts as active after its last request."""
 
-LENT_SECONDS = 30.0
-"""So long a client that borrowed a file is taken to read it: we do not see it."""
+LOCAL_READ_SECONDS = 30.0
+"""How long a client is assumed to read a passed file descriptor. The server cannot observe that."""
 
 MIN_SHARE_BYTES = 256 * 1024
-"""Less, and a transfer is all handing over."""
+"""The smallest buffer for a transfer. With less, thread hand-offs dominate the cost."""
 
 ALL_TRANSFERS_BYTES = 10 * 1024 * 1024
-"""Wait in memory for the disk or the network for all transfers together, while there are no more
-than 40. Each holds some MiB besides; with three times as much here none was faster."""
+"""The buffer budget that up to 40 transfers share while they wait for the disk or the network. Each
+transfer holds a few MiB more. Tripling this budget made no transfer faster.
+"""
 
 
 class Meter:
-    """Counts the bytes that pass through this server and turns them into rates.
+    """Counts this server's transfers and traffic, and computes rates.
 
-    :param cpu_percent: how busy the machine's processors were since it was last asked.
+    :param cpu_percent: returns the machine's CPU usage since the previous call.
     """
 
     def __init__(self, clock: IReactorTime, cpu_percent: Callable[[], float]) -> None:
@@ -52,54 +53,61 @@ class Meter:
         self.disk_bytes_per_second = 0.0
         self.cpu_percent = 0.0
         self.transfers = 0
-        self._of_peers: Counter[str] = Counter()
+        self._by_peer: Counter[str] = Counter()
         self._clients = 0
         self._clients_until = clock.seconds()
 
     @property
     def serves_clients(self) -> bool:
-        """Whether a client is being served, or was a moment ago."""
+        """Whether a client is being served, or was served a moment ago."""
         return self._clients > 0 or self._clock.seconds() < self._clients_until
 
     @contextmanager
     def client(self) -> Iterator[None]:
-        """A client's request is being served."""
+        """Count a client request as active for the duration of the block."""
         self._clients += 1
         try:
             yield
         finally:
             self._clients -= 1
-            self._expect_clients(CLIENTS_GONE_SECONDS)
+            self._expect_clients(CLIENT_IDLE_SECONDS)
 
     def lent(self) -> None:
-        """A client reads a file itself from now on."""
-        self._expect_clients(LENT_SECONDS)
+        """Record that a local client has started to read a chunk through a passed file
+        descriptor.
+        """
+        self._expect_clients(LOCAL_READ_SECONDS)
 
     def _expect_clients(self, seconds: float) -> None:
         self._clients_until = max(self._clients_until, self._clock.seconds() + seconds)
 
     @contextmanager
     def transfer(self, peer: str = "") -> Iterator[None]:
-        """One transfer under way.
+        """Count one transfer as active for the duration of the block.
 
-        :param peer: who asked for it; empty where this server did itself.
-        :raises Busy: where there are too many.
+        :param peer: the requester, or an empty string if this server started the transfer.
+        :raises Busy: if too many transfers are active.
         """
-        if self.transfers >= MAX_TRANSFERS or (peer and self._of_peers[peer] >= MAX_OF_ONE):
-            raise Busy(f"{self.transfers} transfers at once", retry_after_seconds=BUSY_SECONDS)
+        if self.transfers >= MAX_TRANSFERS or (
+            peer and self._by_peer[peer] >= MAX_TRANSFERS_PER_PEER
+        ):
+            raise Busy(
+                f"the chunk server is busy with {self.transfers} transfers",
+                retry_after_seconds=BUSY_SECONDS,
+            )
         self.transfers += 1
-        self._of_peers[peer] += 1
+        self._by_peer[peer] += 1
         try:
             yield
         finally:
             self.transfers -= 1
-            self._of_peers[peer] -= 1
-            if not self._of_peers[peer]:
-                del self._of_peers[peer]
+            self._by_peer[peer] -= 1
+            if not self._by_peer[peer]:
+                del self._by_peer[peer]
 
-    def share_bytes(self, most: int) -> int:
-        """How much one more transfer may hold, up to `most`: with many at once each has less."""
-        return max(MIN_SHARE_BYTES, min(most, ALL_TRANSFERS_BYTES // (self.transfers + 1)))
+    def share_bytes(self, limit: int) -> int:
+        """Return the buffer size for a new transfer, at most `limit`. It shrinks under load."""
+        return max(MIN_SHARE_BYTES, min(limit, ALL_TRANSFERS_BYTES // (self.transfers + 1)))
 
     def moved(self, *, network_bytes: int = 0, disk_bytes: int = 0) -> None:
         if (trace := current()) is not None:
@@ -108,7 +116,7 @@ class Meter:
         self._disk_bytes += disk_bytes
 
     def read(self) -> None:
-        """Bring the rates up to now."""
+        """Update the rates."""
         now = self._clock.seconds()
         elapsed = now - self._since
         if elapsed < MIN_INTERVAL_SECONDS:

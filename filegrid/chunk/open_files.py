@@ -1,4 +1,4 @@
-"""Chunks that were read lately, kept open: reading more of them from memory takes no thread."""
+"""Keep recently read chunks open, so that reads from the page cache need no worker thread."""
 
 from __future__ import annotations
 
@@ -13,14 +13,16 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 MAX_OPEN = 64
 
 IDLE_SECONDS = 15.0
-"""What nobody read between two looks so far apart is closed: an open file keeps its disk busy."""
+"""The interval between sweeps that close unread files. An open file prevents unmounting its
+disk.
+"""
 
 
 class OpenFiles:
-    """A bounded number of readers, each of a chunk of the inventory.
+    """A bounded cache of open readers for chunks in the inventory.
 
-    Used on the reactor's turn only. A chunk that leaves the inventory is closed at once: its space
-    is to be free, and what may come under its id again, as after damage, is another file.
+    Use it only on the reactor thread. A reader is closed as soon as its chunk leaves the inventory,
+    both to free the space and because a later replica with the same id is a different file.
     """
 
     def __init__(self, clock: IReactorTime, inventory: Inventory) -> None:
@@ -29,8 +31,8 @@ class OpenFiles:
         self._readers: LruCache[ChunkId, ChunkReader] = LruCache(
             MAX_OPEN, on_evict=lambda _, reader: reader.close()
         )
-        self._unread: set[ChunkId] = set()  # since the last look
-        self._look: IDelayedCall | None = None
+        self._unread: set[ChunkId] = set()  # since the last sweep
+        self._sweep: IDelayedCall | None = None
         self._closed = False
         self._stop_listening = inventory.listen(self._changed)
 
@@ -38,46 +40,46 @@ class OpenFiles:
         return len(self._readers)
 
     def get(self, chunk_id: ChunkId) -> ChunkReader | None:
-        """To be used before anything is awaited."""
+        """Return the cached reader, if any. It is valid only until the next await."""
         reader = self._readers.get(chunk_id)
         if reader is not None:
             self._unread.discard(chunk_id)
         return reader
 
     def keep(self, reader: ChunkReader) -> None:
-        """It is ours from now on, and is closed where it is not needed.
+        """Take ownership of a reader, and cache or close it.
 
-        It takes the place of an older one, from which a chunk that has moved cannot be read.
+        It replaces any older reader, which cannot read a chunk that compaction has moved.
         """
         chunk = reader.chunk
-        is_ours = self._inventory.get(chunk.id) is chunk  # and not another under the same id
+        is_ours = self._inventory.get(chunk.id) is chunk  # the same replica, not only its id
         if self._closed or not is_ours:
             reader.close()
             return
         self._close(chunk.id)
         self._readers.put(chunk.id, reader)
-        if self._look is None:
-            self._look = self._clock.callLater(IDLE_SECONDS, self._close_idle)
+        if self._sweep is None:
+            self._sweep = self._clock.callLater(IDLE_SECONDS, self._close_idle)
 
     def close(self) -> None:
         self._closed = True
         self._stop_listening()
         for chunk_id in list(self._readers):
             self._close(chunk_id)
-        if self._look is not None:
-            self._look.cancel()
+        if self._sweep is not None:
+            self._sweep.cancel()
 
     def _changed(self, changes: wire.Changes) -> None:
         for chunk_id in (*changes.removed, *changes.damaged):
             self._close(ChunkId(chunk_id))
 
     def _close_idle(self) -> None:
-        self._look = None
+        self._sweep = None
         for chunk_id in self._unread:
             self._close(chunk_id)
         self._unread = set(self._readers)
         if self._readers:
-            self._look = self._clock.callLater(IDLE_SECONDS, self._close_idle)
+            self._sweep = self._clock.callLater(IDLE_SECONDS, self._close_idle)
 
     def _close(self, chunk_id: ChunkId) -> None:
         reader = self._readers.pop(chunk_id)

@@ -1,4 +1,4 @@
-"""What `twistd filegrid-chunk` runs."""
+"""The `twistd filegrid-chunk` plugin."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from filegrid.service.options import ServiceOptions
 
 class Options(ServiceOptions):
     role = "chunk"
-    optFlags = [["create", None, "Make the data folder: this chunk server is new."]]
+    optFlags = [["create", None, "Create the data folder for a new chunk server."]]
 
 
 def make_service(options: Options) -> IService:
-    """A chunk server with these options.
+    """Build a chunk server service from command-line options.
 
-    :raises GridError: one line: what is wrong, and what mends it.
+    :raises GridError: with a one-line description of the problem and its fix.
     """
     return NodeService(
         Role.CHUNK,

@@ -1,4 +1,4 @@
-"""Reading a chunk, wherever on the disk it lies. All of it blocks."""
+"""Read a chunk from its own file or from a segment. These calls block."""
 
 from __future__ import annotations
 
@@ -14,13 +14,14 @@ from filegrid.runtime import Bytes, File, Lending
 from filegrid.storage.disk import grid_errors
 
 _DAMAGE = (errno.EIO, errno.EUCLEAN, errno.EBADMSG)
-"""What a disk or its file system says of a file that it cannot read, whatever else it can."""
+"""Error numbers that indicate damage to one file rather than a failure of the whole disk."""
 
 
 class ChunkReader:
-    """A sealed chunk, open to read.
+    """A sealed chunk that is open for reading.
 
-    :param reopen: where the chunk lies by now, if it can move: its old place is cut off then.
+    :param reopen: for a chunk in a segment, returns its current file and offset after compaction
+        has moved it and truncated the old file.
     """
 
     def __init__(
@@ -38,24 +39,24 @@ class ChunkReader:
         self._reopen = reopen
 
     def pread(self, length: int, offset: int) -> bytes:
-        """Up to `length` of the chunk's bytes, unchecked; fewer only at its end.
+        """Read up to `length` bytes without verifying them. Only the last read of a chunk is short.
 
-        :raises IntegrityError: where the file ends too early, or a part of it cannot be read.
-        :raises DiskFailed: where the disk failed, which says nothing about the chunk.
+        :raises IntegrityError: if the file is truncated or partly unreadable.
+        :raises DiskFailed: if the disk failed, which does not imply that the chunk is damaged.
         """
         return self._read(max(0, min(length, self.chunk.length - offset)), offset)
 
     def pread_cached(self, length: int, offset: int) -> Bytes | None:
-        """As :meth:`pread`, without a thread, where nothing has to be waited for; else None."""
+        """Read from the page cache without blocking. Return None if the read would block."""
         if offset + length > self.chunk.length:
             return None
         return self._file.pread_cached(length, self._bytes_at + offset)
 
     def block_digests(self) -> bytes:
-        """The digests of all its blocks, checked against its own.
+        """Return the block digests, verified against the chunk's digest.
 
-        :raises IntegrityError: where they do not match it, or cannot be read.
-        :raises DiskFailed: as :meth:`pread`.
+        :raises IntegrityError: if they do not match or are unreadable.
+        :raises DiskFailed: if the disk failed.
         """
         length = self.chunk.length
         digests = self._read(blocks_in(length) * DIGEST_BYTES, self._digests_after)
@@ -63,22 +64,24 @@ class ChunkReader:
         return digests
 
     def uncache(self) -> None:
-        """Let what is read next come from the disk itself."""
+        """Evict the file from the page cache so that the next read comes from the disk."""
         with grid_errors(self.chunk.id.hex()):
             self._file.uncache()
 
     def give_way(self) -> None:
-        """Read as is good for others: behind a read-ahead of MiB they wait for milliseconds."""
+        """Disable read-ahead, because reading several MiB ahead delays other readers by
+        milliseconds.
+        """
         with grid_errors(self.chunk.id.hex()):
             self._file.read_no_further()
 
     @property
     def shares_file(self) -> bool:
-        """Whether other chunks are in the same file."""
+        """Whether the chunk shares its file with other chunks."""
         return self._reopen is not None
 
     def lend(self, lending: Lending) -> wire.Lent:
-        """Let another process of this machine have the file instead of us."""
+        """Hand the file descriptor over to another process on this machine."""
         where, token = lending.lend(self._file)
         return wire.Lent(
             socket=where,
@@ -99,7 +102,7 @@ class ChunkReader:
                 self._file, self._bytes_at = self._reopen()
                 data = pread(self._file, length, self._bytes_at + offset, subject)
         if len(data) < length:
-            raise IntegrityError("the file of the chunk ends too early", subject)
+            raise IntegrityError("the chunk file is truncated", subject)
         return data
 
 
@@ -110,10 +113,10 @@ def pread(file: File, length: int, offset: int, subject: str) -> bytes:
 
 @contextmanager
 def damage(subject: str) -> Iterator[None]:
-    """What cannot be read is damage of this chunk; other errors say nothing about it."""
+    """Convert I/O errors that indicate a damaged file into IntegrityError. Others propagate."""
     try:
         yield
     except OSError as error:
         if error.errno not in _DAMAGE:
             raise
-        raise IntegrityError("the disk cannot read all of the chunk", subject) from error
+        raise IntegrityError("part of the chunk is unreadable on disk", subject) from error

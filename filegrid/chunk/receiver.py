@@ -1,8 +1,8 @@
-"""One chunk on its way to the disk, and, as it comes, on to the next server of the pipeline.
+"""Receive a chunk, write it to disk and forward it to the next server in the write pipeline.
 
-Pieces arrive from a link (the producer) and are consumed twice: by the writer, in a thread, and by
-the next server. Whichever falls behind pauses the source; neither ever holds more than a bounded
-part of the chunk.
+Data from a link has two consumers: the disk writer, in a thread, and the next server. Either one
+applies backpressure to the source when it falls behind, so only a bounded part of the chunk is ever
+buffered.
 """
 
 from __future__ import annotations
@@ -27,14 +27,15 @@ from filegrid.runtime import Threads, Transport
 from filegrid.trace import current, part
 
 MAX_QUEUED_BYTES = 2 * 1024 * 1024
-"""Pieces waiting for the disk, above which the source is paused. Half of that is written by one
-call of a thread; less, and handing over costs more than the work."""
+"""The source is paused when more than this is queued for the disk. Each call to a worker thread
+writes about half of it; with less, the hand-off costs more than the write.
+"""
 
 FRAME_BYTES = 256 * 1024
-"""Passed on as one frame; a larger one would only be cut again on its way."""
+"""The size of a forwarded frame. A larger frame would only be split again on the way."""
 
 SILENCE_SECONDS = 30.0
-"""A source that sends nothing for so long, though nobody holds it, has left its chunk."""
+"""A transfer is abandoned if its source sends nothing for this long while it is not paused."""
 
 
 _NOTHING = memoryview(b"")
@@ -47,44 +48,44 @@ async def begin(
     origin: wire.ChunkOrigin,
     most_bytes: int,
 ) -> Writer:
-    """As :meth:`Volumes.begin`, in a thread.
+    """Call :meth:`Volumes.begin` in a worker thread.
 
-    A writer that comes when nobody waits for it any more, as after a disk that hung, is discarded:
-    it would keep its space, and be in the way of the chunk, for good.
+    If the caller has cancelled by the time the writer is ready, for example because the disk hung,
+    the writer is discarded. Otherwise it would hold its space and block the chunk id forever.
     """
     beginning = threads.run(store.begin, chunk_id, origin, most_bytes)
     return await claimed(beginning, lambda writer: threads.run(writer.discard))
 
 
-def intake_from(
+def receiver_for(
     link: Link,
     clock: IReactorTime,
     meter: Meter,
     pause: Callable[[int], float] | None = None,
-) -> Intake:
-    """Of what comes over a link; with many transfers under way each holds less."""
+) -> ChunkReceiver:
+    """Create a receiver for a link, with a buffer that is smaller if many transfers are active."""
     assert link.transport is not None
-    return Intake(link.transport, clock, meter.share_bytes(MAX_QUEUED_BYTES), pause)
+    return ChunkReceiver(link.transport, clock, meter.share_bytes(MAX_QUEUED_BYTES), pause)
 
 
-class Intake:
-    """Takes a chunk's bytes as a :class:`~filegrid.net.rpc.calls.Sink`, and gives the sealed chunk.
+class ChunkReceiver:
+    """A :class:`~filegrid.net.rpc.calls.Sink` that writes incoming data to a chunk and seals it.
 
-    :param most_queued: bytes that may wait for the disk.
-    :param pause: told how many bytes came; says for how many seconds the source is to rest.
-    :ivar lost: why the source gave up; :meth:`run` raises it.
+    :param max_queued: the number of bytes that may be queued for the disk.
+    :param pause: called with the number of bytes received; returns seconds to pause the source.
+    :ivar lost: the error that ended the transfer, which :meth:`run` raises.
 
-    The source is held until :meth:`run` begins, so that the handler may prepare what it needs.
+    The source is paused until :meth:`run` starts, so that the handler can prepare first.
     """
 
     def __init__(
         self,
         source: Transport,
         clock: IReactorTime,
-        most_queued: int = MAX_QUEUED_BYTES,
+        max_queued: int = MAX_QUEUED_BYTES,
         pause: Callable[[int], float] | None = None,
     ) -> None:
-        self._most_queued_bytes = most_queued
+        self._max_queued_bytes = max_queued
         self._brake = Brake(source)
         self._brake.hold(self)
         self._clock = clock
@@ -94,15 +95,15 @@ class Intake:
         self._digest = Digest(b"")
         self.lost: GridError | None = None
         self._writer: Writer | None = None
-        self._forward: Forward | None = None
-        self._more_came = Signal()
+        self._forward: Forwarder | None = None
+        self._data_arrived = Signal()
         self._watch: IDelayedCall | None = None
         self._pause = pause
-        self._rest: IDelayedCall | None = None
+        self._resume_timer: IDelayedCall | None = None
         self.received_bytes = 0
         self._trace = current()
 
-    # What the link calls.
+    # Called by the link.
 
     def data_received(self, data: DataReceived) -> None:
         if data.section != Data.SECTION_CONTENT:
@@ -113,16 +114,16 @@ class Intake:
                 self._hash(self._writer, data.piece)
             self._queue.append(data.piece)
             self._queued_bytes += len(data.piece)
-            if self._queued_bytes > self._most_queued_bytes:
+            if self._queued_bytes > self._max_queued_bytes:
                 self._brake.hold(self._queue)
             if self._pause is not None and (seconds := self._pause(len(data.piece))):
-                self._rest_for(seconds)
+                self._pause_for(seconds)
         if data.last:
             self._complete, self._digest = True, Digest(data.digest)
         if self._forward is not None:
-            self._forward.pass_on(data.piece, last=data.last, digest=data.digest)
+            self._forward.write(data.piece, last=data.last, digest=data.digest)
         if self._complete or self._batch_ready:
-            self._more_came.give()
+            self._data_arrived.give()
 
     def _hash(self, writer: Writer, piece: memoryview) -> None:
         began_at = self._trace.now() if self._trace is not None else 0.0
@@ -137,28 +138,28 @@ class Intake:
     def data_lost(self, error: GridError) -> None:
         if not self._complete:
             self.lost = error
-            self._more_came.give()
+            self._data_arrived.give()
 
-    # What the handler calls.
+    # Called by the request handler.
 
     def finish(self, digest: Digest) -> None:
-        """All has come; for a source whose end is told outside its data."""
+        """Mark the data as complete, for a source that signals the end outside the data stream."""
         self._complete, self._digest = True, digest
-        self._more_came.give()
+        self._data_arrived.give()
 
     async def run(
         self,
         writer: Writer,
         threads: Threads,
-        forward: Forward | None,
+        forward: Forwarder | None,
         admit: Callable[[Chunk], Awaitable[None]],
     ) -> Chunk:
-        """Write what comes until it is complete, and seal it (R16: durable when this returns).
+        """Write all incoming data and seal the chunk. It is durable when this returns (R16).
 
-        :param admit: takes the sealed chunk in; also where nobody waits for it any more, since what
-            lies on the disk must be known.
-        :raises IntegrityError: where the bytes do not match the sender's digest.
-        :raises GridError: where the source, or the disk, fails; nothing is kept then.
+        :param admit: registers the sealed chunk. It runs even if the caller cancels, because every
+            chunk on disk must be in the inventory.
+        :raises IntegrityError: if the data does not match the sender's digest.
+        :raises GridError: if the source or the disk fails. The partial chunk is discarded.
         """
         self._writer, self._forward = writer, forward
         try:
@@ -167,15 +168,15 @@ class Intake:
             if forward is not None:
                 forward.start(self._brake)
                 for piece in self._queue:
-                    forward.pass_on(piece, last=False, digest=b"")
+                    forward.write(piece, last=False, digest=b"")
                 if self._complete:
-                    forward.pass_on(_NOTHING, last=True, digest=self._digest)
+                    forward.write(_NOTHING, last=True, digest=self._digest)
             self._watch_silence()
             self._brake.release(self)
             while batch := await self._next_batch():
                 await threads.run(writer.write, batch)
             if not self._digest:
-                raise IntegrityError("the sender gave no digest")
+                raise IntegrityError("the sender did not provide a digest for the chunk")
             return await shielded(self._seal(writer, threads, admit))
         except Exception:
             await threads.run(writer.discard)
@@ -191,17 +192,17 @@ class Intake:
         return chunk
 
     def close(self) -> None:
-        """Let the source go; what still comes of the transfer is dropped by the link."""
-        for call in (self._watch, self._rest):
+        """Resume the source. The link drops any remaining data of this transfer."""
+        for call in (self._watch, self._resume_timer):
             if call is not None and call.active():
                 call.cancel()
         self._brake.release_all()
 
     async def _next_batch(self) -> list[memoryview]:
-        """All that waits for the disk; empty once everything was written."""
+        """Take all data queued for the disk. Return an empty list when everything is written."""
         while not (self._batch_ready or self._complete or self.lost):
             with part("receiving", is_others=True):
-                await self._more_came.wait()
+                await self._data_arrived.wait()
         if self.lost is not None:
             raise self.lost
         batch = self._queue[:]
@@ -212,30 +213,32 @@ class Intake:
 
     @property
     def _batch_ready(self) -> bool:
-        return 2 * self._queued_bytes >= self._most_queued_bytes
+        return 2 * self._queued_bytes >= self._max_queued_bytes
 
-    def _rest_for(self, seconds: float) -> None:
-        if self._rest is not None and self._rest.active():
-            self._rest.reset(seconds)
+    def _pause_for(self, seconds: float) -> None:
+        if self._resume_timer is not None and self._resume_timer.active():
+            self._resume_timer.reset(seconds)
             return
         self._brake.hold(self._pause)
-        self._rest = self._clock.callLater(seconds, self._brake.release, self._pause)
+        self._resume_timer = self._clock.callLater(seconds, self._brake.release, self._pause)
 
     def _watch_silence(self, seen_bytes: int = -1) -> None:
         if self._complete:
             return
         if seen_bytes == self.received_bytes and not self._brake.held:
-            self.data_lost(DeadlineExceeded(f"nothing came for {SILENCE_SECONDS:g} s"))
+            self.data_lost(
+                DeadlineExceeded(f"no chunk data was received for {SILENCE_SECONDS:g} s")
+            )
             return
         self._watch = self._clock.callLater(
             SILENCE_SECONDS, self._watch_silence, self.received_bytes
         )
 
 
-class Forward:
-    """The next server of the pipeline, as one consumer of an intake.
+class Forwarder:
+    """Forwards received data to the next server in the pipeline.
 
-    What comes in one turn of the reactor goes on as one frame.
+    Data that arrives in one reactor iteration is sent as one frame.
     """
 
     def __init__(self, link: Link, exchange: Exchange) -> None:
@@ -248,13 +251,13 @@ class Forward:
         self._flush: IDelayedCall | None = None
 
     def start(self, brake: Brake) -> None:
-        """From now on the next server's flow holds the brake."""
+        """Apply the next server's backpressure to the source from now on."""
         self._brake = brake
         self._lever = Lever(brake)
         self._link.carry(self._lever)
-        self._exchange.answer.addBoth(self._let_go)
+        self._exchange.answer.addBoth(self._release)
 
-    def pass_on(self, piece: memoryview, *, last: bool, digest: bytes) -> None:
+    def write(self, piece: memoryview, *, last: bool, digest: bytes) -> None:
         self._gathered.append(piece)
         self._gathered_bytes += len(piece)
         if last or self._gathered_bytes >= FRAME_BYTES:
@@ -272,8 +275,8 @@ class Forward:
         if not self._exchange.answer.called and self._link.alive:
             self._exchange.write(gathered, last=last, digest=digest)
 
-    def _let_go(self, result: object) -> object:
-        """Answered or failed: whatever it held runs on without it."""
+    def _release(self, result: object) -> object:
+        """Stop applying backpressure once the next server has responded or failed."""
         if self._lever is not None and self._brake is not None:
             if self._link.alive:
                 self._link.carry(None)

@@ -1,14 +1,14 @@
-"""The file that small chunks share: a header, records one after the other, an index at its end.
+"""The format of a segment, the file that small chunks share: a header, records and an index.
 
-A segment begins with a header of 8192 bytes, which says twice, at 0 and at 4096, with zeros
-behind it (numbers are big-endian)::
+A segment begins with a header of 8192 bytes that holds two zero-padded copies of these fields, at
+offsets 0 and 4096. All numbers are big-endian::
 
     offset  length
          0       8  b"FGsegmt" and a line feed
          8       2  version, 1
         10       6  zero
-        16      16  key: random, made with the segment
-        32      16  checksum: BLAKE3 of bytes 0 to 31, cut to 16 bytes
+        16      16  key: random, generated when the segment is created
+        32      16  checksum: BLAKE3 of bytes 0 to 31, truncated to 16 bytes
 
 Each record begins at a multiple of 64::
 
@@ -18,26 +18,25 @@ Each record begins at a multiple of 64::
          8       8  length C of the chunk
         16       8  group: records with the same number were synced together
         24      16  checksum: BLAKE3 of key, offset of the record, bytes 0 to 23 and the
-                    description, cut to 16 bytes
+                    description, truncated to 16 bytes
         40       D  description: ``filegrid.wire.ChunkHeader``
-    40 + D       C  the chunk's bytes
+    40 + D       C  the chunk's data
     after it        the digests of its 64 KiB blocks, 32 bytes each; zeros up to a multiple of 64
 
-Key and offset are part of the checksum, so that bytes of a file that look like a record, as of a
-segment that somebody stored in the grid, are never taken for one.
+The checksum covers the key and the offset so that file data that looks like a record, such as a
+segment stored in the grid as a file, is never mistaken for one.
 
-A segment that is full ends with an index: a record with b"FGix" whose description is one entry of
-80 bytes for each record (chunk id, digest, length, offset of the record, offset of the bytes) and
-whose length C is 0; and, as the last 32 bytes of the file::
+A full segment ends with an index and a trailer. The index is a record with the magic b"FGix" and C
+= 0, whose description has an 80-byte entry for each record (chunk id, digest, length, record
+offset, data offset). The trailer is the last 32 bytes of the file::
 
     offset  length
          0       8  b"FGsegend"
          8       8  offset of the index
-        16      16  checksum: BLAKE3 of key and bytes 0 to 15, cut to 16 bytes
+        16      16  checksum: BLAKE3 of key and bytes 0 to 15, truncated to 16 bytes
 
-A segment without a whole index is read record by record instead. Beside a segment N lies
-``N.removed``, the records that count no more: the chunk's id and the offset of the record, 24 bytes
-each.
+A segment without a valid index is scanned record by record. The file ``N.removed`` holds the
+tombstones of segment N, each 24 bytes long: the chunk id and the record offset.
 """
 
 from __future__ import annotations
@@ -66,7 +65,7 @@ from filegrid.runtime import Bytes
 
 VERSION = SEGMENT.newest
 HEADER_BYTES = 8192
-"""Without its key nothing of a segment can be read: one page may rot."""
+"""The header size: two copies, one per page, because a segment is unreadable without its key."""
 
 KEY_BYTES = 16
 TRAILER_BYTES = 32
@@ -74,13 +73,13 @@ ALIGN_BYTES = 64
 REMOVED_BYTES = 24
 
 _MAX_DESCRIPTION_BYTES = 8192
-"""As of the header page of a chunk's own file: a description names a path."""
+"""The same limit as for a chunk file's header page, since a description contains a path."""
 
 _FIRST_READ_BYTES = 512
-"""Holds a record's prefix and, unless its path is long, its description."""
+"""Enough to read a record's prefix and, unless its path is long, its description."""
 
 _SEARCH_BYTES = 64 * 1024
-"""Read at once in the search for a record; it is skipped where the disk cannot read it."""
+"""The read size when searching for the next record. An unreadable range is skipped."""
 
 _MAGIC = b"FGsegmt\n"
 _RECORD_MAGIC = b"FGrc"
@@ -98,13 +97,13 @@ _ZEROS = bytes(ALIGN_BYTES)
 
 
 class Source(Protocol):
-    """An open file that is read."""
+    """A file that is open for reading."""
 
     def pread(self, length: int, offset: int) -> bytes: ...
 
 
 class Content(NamedTuple):
-    """A small chunk that is to be written: what it says of itself, its bytes, its digests."""
+    """A small chunk that is ready to be written: its encoded header, data and block digests."""
 
     description: bytes
     chunk: Chunk
@@ -113,12 +112,12 @@ class Content(NamedTuple):
 
     @property
     def size(self) -> int:
-        """How much space its record takes."""
+        """The size of the chunk's record on disk."""
         return record_bytes(len(self.description), self.chunk.length)
 
 
 class Entry(NamedTuple):
-    """Where a record and its bytes lie in their segment."""
+    """The offsets of a record and its data within a segment."""
 
     chunk: Chunk
     record_at: int
@@ -131,7 +130,7 @@ class Entry(NamedTuple):
 
     @property
     def end(self) -> int:
-        """Where the next record begins."""
+        """The offset of the next record."""
         return _aligned(self.digests_end)
 
     @property
@@ -141,7 +140,7 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A record as it was found, its bytes unchecked."""
+    """A decoded record whose data has not been verified."""
 
     entry: Entry
     header: wire.ChunkHeader
@@ -149,18 +148,18 @@ class Record:
 
 
 def describe(header: wire.ChunkHeader) -> bytes:
-    """The description.
+    """Serialize a chunk header as a record's description.
 
-    :raises InvalidRequest: where it is too long.
+    :raises InvalidRequest: if the header is too long.
     """
     description = header.SerializeToString(deterministic=True)
     if len(description) > _MAX_DESCRIPTION_BYTES:
-        raise InvalidRequest("the chunk's description is too long", header.chunk.id.hex())
+        raise InvalidRequest("the chunk header is too long", header.chunk.id.hex())
     return description
 
 
 def record_bytes(description_bytes: int, length: int) -> int:
-    """How much space a record takes."""
+    """Return the size of a record on disk."""
     return _aligned(_FRONT_BYTES + description_bytes + length + blocks_in(length) * DIGEST_BYTES)
 
 
@@ -170,9 +169,9 @@ def encode_header(key: bytes) -> bytes:
 
 
 def decode_header(data: bytes, subject: str) -> bytes | None:
-    """The segment's key; None where the header is damaged or torn.
+    """Return the segment's key, or None if the header is damaged or torn.
 
-    :raises UnsupportedVersion: where a newer release wrote it (R24).
+    :raises UnsupportedVersion: if a newer release wrote the segment (R24).
     """
     for place in (0, HEADER_BYTES // 2):
         end = place + _HEADER.size
@@ -181,9 +180,9 @@ def decode_header(data: bytes, subject: str) -> bytes | None:
         magic, version, key = _HEADER.unpack_from(data, place)
         if magic == _MAGIC and version > VERSION:
             raise UnsupportedVersion(
-                f"the segment has format {version}, and this release reads up to {VERSION}",
+                f"the segment has format {version}, but this release reads only up to {VERSION}",
                 subject,
-                advice="start the release that wrote it",
+                advice="run the release that wrote it",
             )
         if magic == _MAGIC:
             return bytes(key)
@@ -191,7 +190,7 @@ def decode_header(data: bytes, subject: str) -> bytes | None:
 
 
 def encode(key: bytes, content: Content, offset: int, group: int) -> tuple[Entry, list[Bytes]]:
-    """A record for the place `offset`, and the pieces to write there."""
+    """Encode a record for `offset`. Return its entry and the buffers to write there."""
     description, length = content.description, content.chunk.length
     prefix = _PREFIX.pack(_RECORD_MAGIC, len(description), length, group)
     front = prefix + _checksum(key, _OFFSET.pack(offset), prefix, description) + description
@@ -201,11 +200,11 @@ def encode(key: bytes, content: Content, offset: int, group: int) -> tuple[Entry
 
 
 def decode(key: bytes, file: Source, offset: int, size: int) -> Record | None:
-    """The record at `offset`; None where there is no whole one before `size`, the file's end.
+    """Return the record at `offset`, or None if no intact record fits in a file of `size` bytes.
 
-    :raises OSError: where the disk failed, which says nothing about the record.
+    :raises OSError: if the disk failed, which does not imply that the record is damaged.
     """
-    found = _described(key, _RECORD_MAGIC, file, offset, _MAX_DESCRIPTION_BYTES)
+    found = _read_description(key, _RECORD_MAGIC, file, offset, _MAX_DESCRIPTION_BYTES)
     if found is None:
         return None
     description, length, group = found
@@ -223,7 +222,7 @@ def decode(key: bytes, file: Source, offset: int, size: int) -> Record | None:
 
 
 def next_record(key: bytes, file: Source, offset: int, size: int) -> Record | None:
-    """The first whole record from `offset` on, whatever is in between."""
+    """Return the first intact record at or after `offset`, skipping any damage."""
     at = _aligned(offset)
     while at < size:
         data = read(file, _SEARCH_BYTES, at)
@@ -237,7 +236,7 @@ def next_record(key: bytes, file: Source, offset: int, size: int) -> Record | No
 
 
 def encode_index(key: bytes, entries: Iterable[Entry], offset: int) -> bytes:
-    """The index for the place `offset`, and the end of the file after it."""
+    """Encode the index and the trailer, to be written at `offset`."""
     body = b"".join(
         _ENTRY.pack(one.chunk.id, one.chunk.digest, one.chunk.length, one.record_at, one.bytes_at)
         for one in entries
@@ -251,14 +250,14 @@ def encode_index(key: bytes, entries: Iterable[Entry], offset: int) -> bytes:
 
 
 def decode_index(key: bytes, file: Source, size: int) -> list[Entry] | None:
-    """All records of a segment that is full; None where it has no whole index."""
+    """Return the entries of a full segment, or None if it has no valid index."""
     trailer = read(file, TRAILER_BYTES, max(HEADER_BYTES, size - TRAILER_BYTES))
     if len(trailer) != TRAILER_BYTES:
         return None
     if trailer[_TRAILER.size :] != _checksum(key, trailer[: _TRAILER.size]):
         return None
     magic, offset = _TRAILER.unpack_from(trailer)
-    found = _described(key, _INDEX_MAGIC, file, offset, size)
+    found = _read_description(key, _INDEX_MAGIC, file, offset, size)
     if magic != _TRAILER_MAGIC or found is None:
         return None
     return [
@@ -268,7 +267,7 @@ def decode_index(key: bytes, file: Source, size: int) -> list[Entry] | None:
 
 
 def read(file: Source, length: int, offset: int) -> bytes:
-    """What is there, or nothing where the disk cannot read it: that is damage of this place."""
+    """Read a range, or return no bytes on EIO, which counts as damage to that range only."""
     try:
         return file.pread(length, offset)
     except OSError as error:
@@ -282,14 +281,14 @@ def encode_removed(entry: Entry) -> bytes:
 
 
 def decode_removed(data: bytes) -> Iterator[tuple[bytes, int]]:
-    """The ids and offsets of removed records; what a crash tore off at the end is left out."""
+    """Yield the chunk id and offset of each tombstone, ignoring a torn one at the end."""
     return _REMOVED.iter_unpack(data[: len(data) - len(data) % REMOVED_BYTES])
 
 
-def _described(
+def _read_description(
     key: bytes, wanted: bytes, file: Source, offset: int, most_bytes: int
 ) -> tuple[bytes, int, int] | None:
-    """Description, length and group of what begins at `offset`; None where it is damaged."""
+    """Return the description, length and group at `offset`, or None if they are damaged."""
     data = read(file, _FIRST_READ_BYTES, offset)
     if len(data) < _FRONT_BYTES:
         return None

@@ -1,8 +1,8 @@
-"""Copies of chunks from peers, as heads order them.
+"""Re-replication: copy chunks from other chunk servers when the leader orders it.
 
-Nobody hears of a copy before it was read back from the disk and matched. Small chunks that have the
-same source come together, with one question, one sync and one reading back; whatever goes wrong
-with one of them then, it is copied again by itself, where every source has its turn.
+A copy is reported only after it has been read back from disk and verified. Small chunks from the
+same source are copied as a batch, with one request, one sync and one read-back. A chunk that fails
+in a batch is retried on its own, from each source in turn.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from filegrid.chunk import small_batch
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.receiver import begin, intake_from
+from filegrid.chunk.receiver import begin, receiver_for
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.small_writer import Writer
 from filegrid.chunk.throttle import Pace
@@ -30,21 +30,23 @@ from filegrid.net.tasks import gather, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Runtime
 
-COPIES_AT_ONCE = 4
-"""Of all orders together, groups of small ones or single ones: while one waits for its fsync and is
-read back, another comes. A group is held in memory, twice while it is put together."""
+MAX_CONCURRENT_COPIES = 4
+"""The number of concurrent copies (batches or single chunks) across all orders, so that one is
+received while another is synced and read back. A batch is held in memory, twice while it is
+assembled.
+"""
 
 BATCH_BYTES = 1024 * 1024
-"""Copied at once from a file of this machine; less, and handing over costs more than the work."""
+"""The read size when copying from a local file. With less, thread hand-offs dominate the cost."""
 
 SILENCE_SECONDS = 8.0
-"""A source that sends nothing for so long is left for the next one."""
+"""If a source sends nothing for this long, the next source is tried."""
 
 _log = Logger()
 
 
-class Copying:
-    """Carries out orders to copy."""
+class Replicator:
+    """Executes the leader's orders to copy chunks to this server."""
 
     def __init__(
         self,
@@ -54,7 +56,7 @@ class Copying:
         pool: DataPool,
         meter: Meter,
         scrub: Scrub,
-        pace: Pace,
+        throttle: Pace,
     ) -> None:
         self._runtime = runtime
         self._store = store
@@ -62,31 +64,31 @@ class Copying:
         self._pool = pool
         self._meter = meter
         self._scrub = scrub
-        self._pace = pace
-        self._turns = DeferredSemaphore(COPIES_AT_ONCE)
+        self._throttle = throttle
+        self._slots = DeferredSemaphore(MAX_CONCURRENT_COPIES)
 
     async def copy(self, copies: Iterable[wire.ChunkCopy]) -> wire.Copied:
-        """Fetch each chunk from the first of its sources that has it whole, and store it."""
+        """Fetch each chunk from the first source that has an intact replica, and store it."""
         answer = wire.Copied()
         groups = _groups(copies, self._store.small_bytes)
         await gather(self._copy_group(group, answer) for group in groups)
         return answer
 
     async def _copy_group(self, group: Sequence[wire.ChunkCopy], answer: wire.Copied) -> None:
-        await self._turns.acquire()
+        await self._slots.acquire()
         try:
-            await self._pace.ready()
+            await self._throttle.ready()
             if len(group) > 1:
-                await self._copy_together(group, answer)
+                await self._copy_batch(group, answer)
             for copy in group:
                 if self._inventory.get(copy.chunk.id) is None:
-                    await self._copy_alone(copy, answer)
+                    await self._copy_single(copy, answer)
                 else:
                     answer.copied.append(copy.chunk.id)
         finally:
-            self._turns.release()
+            self._slots.release()
 
-    async def _copy_together(self, group: Sequence[wire.ChunkCopy], answer: wire.Copied) -> None:
+    async def _copy_batch(self, group: Sequence[wire.ChunkCopy], answer: wire.Copied) -> None:
         wanted = {
             Chunk.from_wire(copy.chunk): copy.origin
             for copy in group
@@ -106,7 +108,7 @@ class Copying:
         except GridError as error:
             answer.source_failures.add(server=source.server, fault=to_fault(error))
             for copy in group:
-                copy.sources.append(copy.sources.pop(0))  # others have their turn first
+                copy.sources.append(copy.sources.pop(0))  # try the other sources first
             return
         parts = [
             (chunk, origin, data)
@@ -114,7 +116,7 @@ class Copying:
             if not isinstance(data, GridError)
         ]
         size = sum(len(data) for _, _, data in parts)
-        self._pace.spend(size, critical=group[0].critical)
+        self._throttle.spend(size, critical=group[0].critical)
         await shielded(self._keep(parts))
 
     async def _keep(self, parts: Sequence[tuple[Chunk, wire.ChunkOrigin, memoryview]]) -> None:
@@ -122,9 +124,9 @@ class Copying:
         kept = [part[0] for part, error in zip(parts, errors, strict=True) if error is None]
         await self._admit(kept)
 
-    async def _copy_alone(self, copy: wire.ChunkCopy, answer: wire.Copied) -> None:
+    async def _copy_single(self, copy: wire.ChunkCopy, answer: wire.Copied) -> None:
         chunk = Chunk.from_wire(copy.chunk)
-        error: GridError = Unavailable("no source was named", chunk.id.hex())
+        error: GridError = Unavailable("the copy order lists no source", chunk.id.hex())
         for source in copy.sources:
             try:
                 await self._copy_from(Address.parse(source.address), copy)
@@ -133,36 +135,39 @@ class Copying:
             except (Unavailable, NoSuchChunk, IntegrityError) as failure:
                 error = failure
                 answer.source_failures.add(server=source.server, fault=to_fault(failure))
-            except GridError as failure:  # of our own: other sources would not help
+            except GridError as failure:  # a local failure: another source would not help
                 error = failure
                 break
         answer.failures.add(chunk_id=chunk.id, fault=to_fault(error))
 
     async def _copy_from(self, address: Address, copy: wire.ChunkCopy) -> None:
-        """:raises IntegrityError: where what the source has does not match the digest."""
+        """Copy a chunk from one source, through a file descriptor if the source is local.
+
+        :raises IntegrityError: if the source's replica does not match the digest.
+        """
         chunk = Chunk.from_wire(copy.chunk)
         try:
-            borrowed = await borrow(self._runtime, self._pool, address, chunk.id)
+            local = await borrow(self._runtime, self._pool, address, chunk.id)
         except GridError:
-            borrowed = None  # whatever it is, the network meets it too, or goes well
-        if borrowed is None:
-            await self._copy_sent(address, copy, chunk)
+            local = None  # fall back to the network, which reports any lasting error
+        if local is None:
+            await self._copy_remote(address, copy, chunk)
             return
-        file, lent = borrowed
-        # One thread for each source: where its disk hangs, nobody else waits for it.
+        file, lent = local
+        # Use one thread per source, so that a hung disk blocks only copies from that source.
         lane = self._runtime.threads.lane(f"files of {address}")
         try:
             with self._meter.transfer():
                 await self._copy_file(partial(lane.run, file.pread), lent.offset, copy, chunk)
             return
         except IntegrityError:
-            pass  # the chunk may have moved since its file was lent: its source knows
+            pass  # compaction may have moved the chunk, so fetch it over the network
         except Exception as error:
             self._store.blame(chunk.id, error)
             raise
         finally:
             file.close()
-        await self._copy_sent(address, copy, chunk)
+        await self._copy_remote(address, copy, chunk)
 
     async def _copy_file(
         self,
@@ -171,7 +176,7 @@ class Copying:
         copy: wire.ChunkCopy,
         chunk: Chunk,
     ) -> None:
-        """From the open file of a source on this machine, in which its bytes begin at `start`."""
+        """Copy from a local source's open file, in which the chunk's data begins at `start`."""
         threads = self._runtime.threads
         writer = await begin(threads, self._store, chunk.id, copy.origin, chunk.length)
         try:
@@ -180,13 +185,15 @@ class Copying:
                 try:
                     data = await reading.addTimeout(SILENCE_SECONDS, self._runtime.clock)
                 except (OSError, TimeoutError) as error:
-                    what = f"the file of its source cannot be read ({error})"
+                    what = f"cannot read the source server's chunk file ({error})"
                     raise Unavailable(what, chunk.id.hex()) from error
                 if not data:
-                    raise IntegrityError("the file of its source ends too early", chunk.id.hex())
+                    raise IntegrityError(
+                        "the source server's chunk file is truncated", chunk.id.hex()
+                    )
                 await threads.run(_add, writer, data)
-                self._pace.spend(len(data), critical=copy.critical, nearby=True)
-                await self._pace.ready()
+                self._throttle.spend(len(data), critical=copy.critical, nearby=True)
+                await self._throttle.ready()
             await shielded(self._seal(writer, chunk))
         except Exception:
             await threads.run(writer.discard)
@@ -195,11 +202,11 @@ class Copying:
     async def _seal(self, writer: Writer, chunk: Chunk) -> None:
         await self._admit_one(await self._runtime.threads.run(writer.seal, chunk.digest))
 
-    async def _copy_sent(self, address: Address, copy: wire.ChunkCopy, chunk: Chunk) -> None:
-        """As its source sends it."""
+    async def _copy_remote(self, address: Address, copy: wire.ChunkCopy, chunk: Chunk) -> None:
+        """Copy a chunk over the network."""
         link = await self._pool.acquire(address)
-        pause = partial(self._pace.spend, critical=copy.critical)
-        intake = intake_from(link, self._runtime.clock, self._meter, pause)
+        pause = partial(self._throttle.spend, critical=copy.critical)
+        receiver = receiver_for(link, self._runtime.clock, self._meter, pause)
         try:
             with self._meter.transfer():
                 writer = await begin(
@@ -209,20 +216,20 @@ class Copying:
                     chunk_id=chunk.id, length=chunk.length, without_digests=True
                 )
                 try:
-                    exchange = link.open(request, timeout_seconds=SILENCE_SECONDS, sink=intake)
-                except GridError as error:  # lost while the disk was busy: run() gives up
-                    intake.data_lost(error)
+                    exchange = link.open(request, timeout_seconds=SILENCE_SECONDS, sink=receiver)
+                except GridError as error:  # the link closed meanwhile; run() raises this
+                    receiver.data_lost(error)
                 else:
                     exchange.answer.addCallbacks(
-                        lambda _: intake.finish(chunk.digest), lambda _: None
-                    )  # a failure reaches the intake as data_lost
-                await intake.run(writer, self._runtime.threads, None, self._admit_one)
+                        lambda _: receiver.finish(chunk.digest), lambda _: None
+                    )  # a failure reaches the receiver through data_lost
+                await receiver.run(writer, self._runtime.threads, None, self._admit_one)
         except Exception as error:
-            intake.close()
+            receiver.close()
             self._pool.drop(link)
-            if intake.lost is not None and error is intake.lost:
-                # Whatever it met, as a disk that fails: another source may do better.
-                raise Unavailable(intake.lost.what, chunk.id.hex()) from error
+            if receiver.lost is not None and error is receiver.lost:
+                # The source failed, perhaps because of its disk. Another source may succeed.
+                raise Unavailable(receiver.lost.what, chunk.id.hex()) from error
             self._store.blame(chunk.id, error)
             raise
         self._pool.release(address, link)
@@ -233,10 +240,10 @@ class Copying:
             raise error
 
     async def _admit(self, chunks: Sequence[Chunk]) -> list[GridError | None]:
-        """Read back what was stored a moment ago; tell of it where it matches (R16, R17).
+        """Read back new replicas, and add those that verify to the inventory (R16, R17).
 
-        It must run to the end also when whoever ordered it is gone: what lies on the disk and is
-        known to nobody would be in the way of the next try.
+        This must finish even if the order is cancelled, because an unlisted replica on disk would
+        block the next attempt.
         """
         read_back = partial(self._store.verify_many, written=True)
         errors = await self._runtime.threads.run(read_back, chunks)
@@ -245,7 +252,11 @@ class Copying:
             if error is None:
                 good.append(chunk)
             elif isinstance(error, IntegrityError):
-                _log.error("{chunk} was copied badly: {error}", chunk=chunk.id.hex(), error=error)
+                _log.error(
+                    "the new replica of {chunk} failed verification: {error}",
+                    chunk=chunk.id.hex(),
+                    error=error,
+                )
                 await self._runtime.threads.run(self._store.quarantine, chunk.id, str(error))
             else:
                 await self._runtime.threads.run(self._store.remove, chunk.id)
@@ -263,7 +274,7 @@ def _add(writer: Writer, data: Bytes) -> None:
 
 
 def _groups(copies: Iterable[wire.ChunkCopy], small_bytes: int) -> Iterator[list[wire.ChunkCopy]]:
-    """Small chunks by their first source, as many as fit in a parcel; others by themselves."""
+    """Batch small chunks by first source, within the batch limits. Yield other chunks singly."""
     small: dict[str, list[wire.ChunkCopy]] = {}
     sizes: dict[str, int] = {}
     for copy in copies:

@@ -1,9 +1,9 @@
-"""Scrubbing: everything that the server holds is read back and checked, within a deadline.
+"""Scrubbing: read back and verify every replica on the server within a deadline.
 
-The replica that has waited longest is next, so that a restart changes nothing. The pace follows
-from the amount of data: a round takes ``ROUND`` of the deadline, which leaves time for pauses
-while the server is busy. When the oldest replica comes near its deadline there are no pauses any
-more, and the pace is what it takes.
+The replica that has waited longest is always next, so a restart loses no progress. The rate follows
+from the amount of data: a full pass takes ``PASS_FRACTION`` of the deadline, which leaves time to
+pause while the server is busy. When the oldest replica nears its deadline, the scrub stops pausing
+and speeds up.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from twisted.logger import Logger
 
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.scrub_times import Turn, Verifications, Verified, open_verifications
+from filegrid.chunk.scrub_times import DueReplica, ScrubSummary, Verifications, open_verifications
 from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import GridError
 from filegrid.model import Chunk, ChunkId
@@ -27,52 +27,52 @@ from filegrid.protocol.wire import head_pb2
 from filegrid.runtime import Runtime
 from filegrid.storage.disk import grid_errors
 
-ROUND = 0.7
-"""Of the deadline, for a round without pauses."""
+PASS_FRACTION = 0.7
+"""The fraction of the deadline that a full pass takes without pauses."""
 
-LATE = 0.85
-"""Of the deadline: a replica that has waited longer is read although the server is busy."""
+LATE_FRACTION = 0.85
+"""After this fraction of the deadline, a replica is scrubbed even if the server is busy."""
 
-MAX_HURRY = 10
-"""Times the ordinary pace, at most: a server that was away for weeks must still serve."""
+MAX_SPEEDUP = 10
+"""The highest multiple of the normal rate. A server that was down for weeks must still serve."""
 
 BUSY_TRANSFERS = 4
-"""Transfers under way, from which on the server is busy."""
+"""The number of active transfers at which the server counts as busy."""
 
 SEEK_BYTES = 256 * 1024
-"""What opening a chunk costs, in bytes read: else small chunks would be read at no pace at all."""
+"""The cost of opening a chunk, in bytes read. Without it, small chunks would not be throttled."""
 
 MIN_TICK_SECONDS = 0.05
 MAX_TICK_SECONDS = 1.0
-"""Between two looks. Rarer, and a pause under load would begin too late."""
+"""The longest tick interval. With a longer one, the scrub would pause too late under load."""
 
-AGAIN_SECONDS = 30.0
-"""After its database failed, or the disk."""
+RETRY_SECONDS = 30.0
+"""The delay before the scrub restarts after a database or disk error."""
 
 _log = Logger()
 
 
-def pace(*, cost_bytes: float, deadline_seconds: float, waited_seconds: float) -> float:
-    """Bytes a second to be read, of `cost_bytes` in all.
+def scrub_rate(*, cost_bytes: float, deadline_seconds: float, waited_seconds: float) -> float:
+    """Return the scrub rate in bytes per second for a total of `cost_bytes`.
 
-    :param waited_seconds: how long the oldest replica has waited.
+    :param waited_seconds: how long the oldest replica has waited for verification.
     """
-    usual = cost_bytes / (ROUND * deadline_seconds)
-    if waited_seconds < LATE * deadline_seconds:
+    usual = cost_bytes / (PASS_FRACTION * deadline_seconds)
+    if waited_seconds < LATE_FRACTION * deadline_seconds:
         return usual
     left_seconds = max(deadline_seconds - waited_seconds, 1e-9)
-    return min(MAX_HURRY * usual, max(usual, cost_bytes / left_seconds))
+    return min(MAX_SPEEDUP * usual, max(usual, cost_bytes / left_seconds))
 
 
 class Scrub:
-    """Reads replicas back, one after the other.
+    """The background task that verifies replicas one at a time.
 
-    :param days: the deadline; 0: nothing is read, and what others verify is noted all the same.
-    :param rot_found: what was found damaged before.
-    :param verify: reads whole replicas, sets aside those that are damaged, and tells
-        :meth:`verified` of those that are good. Returns for each None, or what is wrong.
-    :param path: of the database that has the times.
-    :ivar rot_found: damaged replicas since the server started, whoever found them.
+    :param days: the deadline. 0 disables scrubbing; other verifications are still recorded.
+    :param rot_found: the number of damaged replicas found earlier.
+    :param verify: reads whole replicas, quarantines damaged ones and reports good ones to
+        :meth:`verified`. It returns None or an error for each replica.
+    :param path: the database of verification times.
+    :ivar rot_found: the number of damaged replicas found by any means since the server started.
     """
 
     def __init__(
@@ -94,26 +94,26 @@ class Scrub:
         self._verify = verify
         self._path = path
         self._lane = runtime.threads.lane("scrub")
-        self._times: Verifications | None = None  # of that lane alone
-        self._summary = Verified(never=len(inventory))
-        self._arrived: dict[bytes, bool] = {}  # or gone; the later of the two stands
+        self._times: Verifications | None = None  # used only in the lane
+        self._summary = ScrubSummary(never=len(inventory))
+        self._arrived: dict[bytes, bool] = {}  # True: added, False: removed; the last wins
         self._waited_seconds = 0.0
         self._credit_bytes = 0.0
         self._tasks = Tasks("scrubbing")
-        self._forget: Callable[[], None] = lambda: None
+        self._unsubscribe: Callable[[], None] = lambda: None
 
     def start(self) -> None:
-        self._forget = self._inventory.listen(self._changed)
+        self._unsubscribe = self._inventory.listen(self._changed)
         self._tasks.begin(self._run())
 
     async def stop(self) -> None:
-        self._forget()
+        self._unsubscribe()
         await self._tasks.stop()
         await self._lane.run(self._close)
 
     @property
     def report(self) -> head_pb2.Scrubbed:
-        """What the heads are told."""
+        """The scrub status reported to the heads."""
         return head_pb2.Scrubbed(
             never_verified=self._summary.never,
             oldest_verified_ms=self._summary.oldest_ms,
@@ -121,17 +121,17 @@ class Scrub:
         )
 
     def last_verified_ms(self, chunks: Sequence[Chunk]) -> Deferred[list[int]]:
-        """When each was last read back here; 0 where it never was since it came."""
+        """Return when each replica was last verified, or 0 if it has not been since it arrived."""
         return self._lane.run(self._last, chunks)
 
     async def verified(self, chunks: Sequence[Chunk]) -> None:
-        """These replicas were read back and are good, whoever asked for it."""
+        """Record that these replicas passed verification, whether by the scrub or on request."""
         try:
             with grid_errors(self._path):
-                await self._flush()  # they may have come a moment ago
+                await self._flush()  # they may have only just arrived
                 await self._lane.run(self._note, chunks)
         except (GridError, sqlite3.Error) as error:
-            _log.warn("a verification is not noted: {error}", error=error)
+            _log.warn("could not record a verification time: {error}", error=error)
 
     def _now_ms(self) -> int:
         return int(self._runtime.wall_seconds() * 1000)
@@ -142,7 +142,7 @@ class Scrub:
         self._arrived.update((chunk_id, False) for chunk_id in change.damaged)
         self.rot_found += len(change.damaged)
 
-    # The work.
+    # The scrub loop.
 
     async def _run(self) -> None:
         tick_seconds = max(MIN_TICK_SECONDS, min(MAX_TICK_SECONDS, self._deadline_seconds / 200))
@@ -152,62 +152,62 @@ class Scrub:
                     self._arrived.clear()
                     await self._lane.run(self._begin, self._inventory.ids())
                     while True:
-                        await self._turn(tick_seconds)
+                        await self._tick(tick_seconds)
                         await self._runtime.sleep(tick_seconds)
             except (GridError, sqlite3.Error) as error:
-                _log.warn("scrubbing waits: {error}", error=error)
+                _log.warn("scrubbing is paused after an error: {error}", error=error)
                 await self._lane.run(self._close)
-                await self._runtime.sleep(AGAIN_SECONDS)
+                await self._runtime.sleep(RETRY_SECONDS)
 
-    async def _turn(self, elapsed_seconds: float) -> None:
+    async def _tick(self, elapsed_seconds: float) -> None:
         await self._flush()
         if not self._deadline_seconds:
             return
         cost_bytes = self._inventory.bytes + SEEK_BYTES * len(self._inventory)
-        turn = await self._next()
-        earned_bytes = elapsed_seconds * pace(
+        due = await self._next()
+        earned_bytes = elapsed_seconds * scrub_rate(
             cost_bytes=cost_bytes,
             deadline_seconds=self._deadline_seconds,
             waited_seconds=self._waited_seconds,
         )
-        # What was not used in a pause is not made up for in one burst.
+        # Credit does not accumulate during a pause, which would cause a burst afterwards.
         self._credit_bytes = min(self._credit_bytes, 0.0) + earned_bytes
-        while turn is not None and self._credit_bytes > 0 and not self._must_wait():
-            await self._take(turn)
-            turn = await self._next()
+        while due is not None and self._credit_bytes > 0 and not self._must_wait():
+            await self._scrub_one(due)
+            due = await self._next()
 
     def _must_wait(self) -> bool:
-        is_late = self._waited_seconds >= LATE * self._deadline_seconds
+        is_late = self._waited_seconds >= LATE_FRACTION * self._deadline_seconds
         return self._meter.transfers >= BUSY_TRANSFERS and not is_late
 
-    async def _next(self) -> Turn | None:
-        turn = await self._lane.run(self._first)
-        self._waited_seconds = max(0.0, (self._now_ms() - turn.since_ms) / 1000) if turn else 0.0
-        return turn
+    async def _next(self) -> DueReplica | None:
+        due = await self._lane.run(self._first)
+        self._waited_seconds = max(0.0, (self._now_ms() - due.since_ms) / 1000) if due else 0.0
+        return due
 
-    async def _take(self, turn: Turn) -> None:
-        chunk = self._inventory.get(turn.chunk_id)
-        if chunk is None:  # it went a moment ago
-            self._arrived[turn.chunk_id] = False
+    async def _scrub_one(self, due: DueReplica) -> None:
+        chunk = self._inventory.get(due.chunk_id)
+        if chunk is None:  # it was just removed
+            self._arrived[due.chunk_id] = False
             await self._flush()
             return
         self._credit_bytes -= chunk.length + SEEK_BYTES
         (error,) = await self._verify([chunk])
-        if error is not None:  # a good one has told :meth:`verified`
+        if error is not None:  # a success was already reported to verified()
             await self._lane.run(self._tried, chunk.id)
         await self._flush()
 
     async def _flush(self) -> None:
-        """Note what came and went meanwhile."""
+        """Write pending inventory changes to the database."""
         if self._arrived:
             arrived, self._arrived = self._arrived, {}
             try:
                 await self._lane.run(self._note_changes, arrived)
             except BaseException:
-                self._arrived = arrived | self._arrived  # the next time, then
+                self._arrived = arrived | self._arrived  # retry on the next flush
                 raise
 
-    # In the lane.
+    # These methods run in the lane's thread.
 
     def _begin(self, here: list[ChunkId]) -> None:
         self._times = open_verifications(self._runtime.disk, self._path)
@@ -219,7 +219,7 @@ class Scrub:
         if times is not None:
             times.close()
 
-    def _first(self) -> Turn | None:
+    def _first(self) -> DueReplica | None:
         return self._times.next() if self._times is not None else None
 
     def _last(self, chunks: Sequence[Chunk]) -> list[int]:

@@ -1,9 +1,9 @@
-"""When each replica of this server was last read back and found good.
+"""The time at which each replica on this server was last verified.
 
-An SQLite database in the data folder, so that a scrub goes on where it was after a restart. It is
-derived: where it is lost, everything is due again, and nothing worse happens. Times are wall time
-in milliseconds, for people to read. A turn is later than all others there are, whatever the clock
-says, so that one that leaps back does not give the same replica every turn.
+The times are kept in an SQLite database in the data folder so that the scrub resumes after a
+restart. If the database is lost, all replicas merely become due again. Times are wall-clock
+milliseconds, so that people can read them. A scrubbed replica always moves to the back of the
+queue, so a clock that jumps backwards cannot cause one replica to be scrubbed repeatedly.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ _OLDEST = "SELECT min(verified_ms) FROM replicas WHERE verified_ms > 0"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Turn:
-    """Whose turn it is.
+class DueReplica:
+    """The replica that is next in the scrub queue.
 
-    :ivar since_ms: when it was verified last, or when it came.
+    :ivar since_ms: when the replica was last verified, or when it arrived.
     """
 
     chunk_id: ChunkId
@@ -57,11 +57,11 @@ class Turn:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Verified:
-    """How far all replicas together were verified.
+class ScrubSummary:
+    """A summary of the verification state of all replicas.
 
-    :ivar never: how many were not read back since they came.
-    :ivar oldest_ms: the others were all read back since then; 0 where there are no others.
+    :ivar never: the number of replicas that have not been verified since they arrived.
+    :ivar oldest_ms: the oldest verification time of the others, or 0 if there are none.
     """
 
     never: int = 0
@@ -69,9 +69,9 @@ class Verified:
 
 
 class Verifications:
-    """The times, by one thread at a time.
+    """The database of verification times. Only one thread may use it at a time.
 
-    :raises sqlite3.Error: from every method, where the disk or the database fails.
+    :raises sqlite3.Error: from any method, if the disk or the database fails.
     """
 
     def __init__(self, database: sqlite3.Connection) -> None:
@@ -80,7 +80,7 @@ class Verifications:
         (self._never,) = database.execute(_NEVER).fetchone()
 
     def begin(self, chunk_ids: Iterable[ChunkId], now_ms: int) -> None:
-        """Know exactly these; those that are new here have not been verified."""
+        """Make the table list exactly these replicas. New ones start as unverified."""
         with self._transaction():
             self._database.execute("CREATE TEMP TABLE here (chunk_id BLOB PRIMARY KEY)")
             rows = ((chunk_id,) for chunk_id in chunk_ids)
@@ -93,7 +93,7 @@ class Verifications:
         (self._never,) = self._database.execute(_NEVER).fetchone()
 
     def change(self, arrived: Iterable[bytes], gone: Iterable[bytes], now_ms: int) -> None:
-        """These replicas came and went, each in one of the two only."""
+        """Record added and removed replicas. No replica may be in both lists."""
         with self._transaction():
             for chunk_id in gone:
                 self._never -= self.last(chunk_id) == 0
@@ -103,7 +103,7 @@ class Verifications:
                 self._database.execute(_ARRIVED, (chunk_id, now_ms))
 
     def verified(self, chunk_ids: Iterable[bytes], now_ms: int) -> None:
-        """They were read back and are good."""
+        """Record that these replicas passed verification."""
         with self._transaction():
             for chunk_id in chunk_ids:
                 self._never -= self.last(chunk_id) == 0
@@ -111,36 +111,36 @@ class Verifications:
                 self._database.execute(_TRIED, (now_ms, chunk_id))
 
     def tried(self, chunk_id: bytes, now_ms: int) -> None:
-        """It could not be read for a reason that is not its own: let others have their turn."""
+        """Move a replica to the back of the queue after a failure that does not imply damage."""
         self._database.execute(_TRIED, (now_ms, chunk_id))
 
-    def next(self) -> Turn | None:
-        """The replica that has waited longest."""
+    def next(self) -> DueReplica | None:
+        """Return the replica that has waited longest."""
         row = self._database.execute(_NEXT).fetchone()
-        return None if row is None else Turn(chunk_id=ChunkId(row[0]), since_ms=row[1])
+        return None if row is None else DueReplica(chunk_id=ChunkId(row[0]), since_ms=row[1])
 
     def last(self, chunk_id: bytes) -> int | None:
-        """When it was verified; 0: never since it came; None where it is not known."""
+        """Return when a replica was last verified: 0 if never, or None if it is unknown."""
         row = self._database.execute(_LAST, (chunk_id,)).fetchone()
         return None if row is None else int(row[0])
 
-    def summary(self) -> Verified:
+    def summary(self) -> ScrubSummary:
         (oldest_ms,) = self._database.execute(_OLDEST).fetchone()
-        return Verified(never=self._never, oldest_ms=oldest_ms or 0)
+        return ScrubSummary(never=self._never, oldest_ms=oldest_ms or 0)
 
     def close(self) -> None:
         self._database.close()
 
     def _transaction(self) -> sqlite3.Connection:
-        """To be used as a context: committed at its end, rolled back on an error."""
+        """Begin a transaction. Use the result as a context manager to commit or roll back."""
         self._database.execute("BEGIN IMMEDIATE")
         return self._database
 
 
 def open_verifications(disk: Disk, path: str) -> Verifications:
-    """The database at `path`; one that cannot be read is given up and begun anew. Blocks.
+    """Open the database at `path`, recreating it if it is unreadable. This call blocks.
 
-    :raises sqlite3.Error: where the disk cannot be written.
+    :raises sqlite3.Error: if the disk cannot be written.
     """
     database = disk.database(path)
     try:
@@ -148,7 +148,7 @@ def open_verifications(disk: Disk, path: str) -> Verifications:
         if version in (0, _VERSION):
             return Verifications(database)
     except sqlite3.OperationalError:
-        raise  # of the disk, not of the contents
+        raise  # a disk error, not corruption
     except sqlite3.DatabaseError:
         pass
     database.close()

@@ -1,6 +1,6 @@
-"""One segment on disk: made, read back at a start, ended, and taken apart.
+"""Operations on one segment file: create, load at startup, finish, truncate and remove.
 
-All functions block, and raise OSError where the disk fails.
+All functions block, and raise OSError if the disk fails.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ _log = Logger()
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Segment:
-    """What is known of a segment; its records' bytes stay on disk.
+    """The in-memory state of a segment. Record data stays on disk.
 
-    :ivar end: where the next record goes.
-    :ivar live_bytes: of records that count.
-    :ivar dead_bytes: of those that count no more.
-    :ivar groups: how many were written.
-    :ivar unread: the disk did not give all of it at the start, or not surely what it has. That may
-        be different the next time: nothing of the file is cut, and it is not removed.
+    :ivar end: the offset of the next record.
+    :ivar live_bytes: the total size of live records.
+    :ivar dead_bytes: the total size of removed records.
+    :ivar groups: the number of groups written.
+    :ivar unread: whether the segment could not be read completely and reliably at startup. A later
+        start may succeed, so the file is neither truncated nor removed.
     """
 
     path: str
@@ -43,7 +43,7 @@ class Segment:
 
 
 def create(disk: Disk, path: str, key: bytes) -> tuple[Segment, File]:
-    """A new segment, durable before it takes anything: a header that cannot be read is damage."""
+    """Create a segment and sync it before use, so that an unreadable header always means damage."""
     file = disk.create(path)
     try:
         file.pwrite([record.encode_header(key)], 0)
@@ -58,35 +58,37 @@ def create(disk: Disk, path: str, key: bytes) -> tuple[Segment, File]:
 
 
 def load(disk: Disk, path: str) -> tuple[Segment, list[Entry]] | None:
-    """A segment of an earlier run, and its records that count; None where it cannot be read.
+    """Load a segment of an earlier run with its live records. Return None if it is unreadable.
 
-    A torn end is cut. Nothing is ever added to a segment of an earlier run.
+    A torn tail is truncated. Records are never appended to a segment of an earlier run.
 
-    :raises UnsupportedVersion: where a newer release wrote it.
+    :raises UnsupportedVersion: if a newer release wrote the segment.
     """
     with closing(disk.open(path)) as opened:
-        file, size = _Watched(opened), opened.size()
+        file, size = _ErrorTrackingFile(opened), opened.size()
         key = record.decode_header(record.read(file, record.HEADER_BYTES, 0), path)
         if key is None:
-            if size <= record.HEADER_BYTES:  # torn: it never took anything
+            if size <= record.HEADER_BYTES:  # torn at creation: it never held a record
                 return Segment(path=path, key=b""), []
-            _log.error("{path} cannot be read and is left alone", path=path)
+            _log.error("ignoring segment {path}: its header is unreadable", path=path)
             return None
         entries = record.decode_index(key, file, size)
         segment = Segment(path=path, key=key, end=size)
         ended = entries is not None
         if entries is None:
             try:
-                disk.settle(path)  # a group whose sync failed may be shown, and not be there
+                disk.settle(path)  # after a failed sync, a group may be only in the cache
             except OSError as error:
-                # As on a disk that became read-only. The group may as well be the only copy.
-                _log.warn("{path} may not be as it is shown: {error}", path=path, error=error)
+                # The disk may have become read-only. Keep the group: it may be the only copy.
+                _log.warn(
+                    "cannot confirm that segment {path} is durable: {error}", path=path, error=error
+                )
                 file.failed = True
             entries = _scan(segment, file, size)
         segment.unread = file.failed
     gone = _removed(disk, path)
     if segment.unread:
-        _log.error("{path} cannot be read in whole and stays as it is", path=path)
+        _log.error("segment {path} is partly unreadable and will not be modified", path=path)
     elif not ended:
         _end(disk, segment, entries, size)
     live = []
@@ -99,18 +101,20 @@ def load(disk: Disk, path: str) -> tuple[Segment, list[Entry]] | None:
 
 
 def _end(disk: Disk, segment: Segment, entries: list[Entry], size: int) -> None:
-    """Cut what is torn and write the index, so that the next start is quick."""
+    """Truncate any torn tail and write the index, so that the next start is fast."""
     try:
         with closing(disk.open(segment.path, writable=True)) as file:
             if segment.end < size:
                 file.truncate(segment.end)
             end(segment, file, entries)
-    except OSError as error:  # as of a full disk; it is read record by record again next time
-        _log.warn("no index for {path}: {error}", path=segment.path, error=error)
+    except OSError as error:  # such as a full disk; the next start scans the segment again
+        _log.warn(
+            "cannot write the index of segment {path}: {error}", path=segment.path, error=error
+        )
 
 
 def end(segment: Segment, file: File, entries: Iterable[Entry]) -> None:
-    """Write the index: the segment takes no more records."""
+    """Write the index. No records may be appended afterwards."""
     index = record.encode_index(segment.key, entries, segment.end)
     file.pwrite([index], segment.end)
     file.datasync()
@@ -120,7 +124,7 @@ def end(segment: Segment, file: File, entries: Iterable[Entry]) -> None:
 def mark_removed(
     disk: Disk, segment: Segment, entries: Iterable[Entry], *, durable: bool = False
 ) -> None:
-    """Note that these records count no more."""
+    """Append tombstones for these records."""
     path = _removed_path(segment.path)
     data = b"".join(map(record.encode_removed, entries))
     try:
@@ -137,10 +141,10 @@ def mark_removed(
 
 
 def cut(disk: Disk, segment: Segment, end: int) -> None:
-    """Give back the space behind `end`, where nothing counts any more.
+    """Truncate the segment at `end`. No live record may lie beyond that offset.
 
-    It needs no sync: what a crash brings back is removed, or durable elsewhere. The index goes
-    first; the next start reads the segment record by record.
+    No sync is needed, because any record that a crash restores is either removed or durable
+    elsewhere. Truncation drops the index, so the next start scans the segment.
     """
     if end < segment.end:
         with closing(disk.open(segment.path, writable=True)) as file:
@@ -149,14 +153,14 @@ def cut(disk: Disk, segment: Segment, end: int) -> None:
 
 
 def remove(disk: Disk, segment: Segment) -> None:
-    """Take it apart. What is left of it after a crash is found at the next start."""
+    """Delete the segment and its tombstones. The next start finds what a crash leaves behind."""
     for path in (segment.path, _removed_path(segment.path)):
         with suppress(FileNotFoundError):
             disk.remove(path)
 
 
-class _Watched:
-    """A file that remembers whether the disk failed to give any of it."""
+class _ErrorTrackingFile:
+    """A file wrapper that records whether any read failed."""
 
     def __init__(self, file: Source) -> None:
         self._file = file
@@ -171,11 +175,11 @@ class _Watched:
 
 
 def _scan(segment: Segment, file: Source, size: int) -> list[Entry]:
-    """Its records, one by one; sets :attr:`Segment.end` behind the last one that is whole.
+    """Scan the records, and set :attr:`Segment.end` to the end of the last intact one.
 
-    A group was written only after the one before it was synced. So what is broken in the last one
-    is torn: it was never acknowledged. Before that it is damage of these records alone; their
-    headers tell no more whose they were, and the heads miss them.
+    A group is written only after the previous one is synced, so a broken record in the last group
+    is a torn write that was never acknowledged. Earlier damage affects only the records that it
+    hits. Their chunk ids are unreadable, so the heads see those replicas as missing.
     """
     found: list[Record] = []
     at = record.HEADER_BYTES
@@ -186,7 +190,7 @@ def _scan(segment: Segment, file: Source, size: int) -> list[Entry]:
             if one is None:
                 break
             _log.error(
-                "{path} is damaged from byte {start} to {end}",
+                "segment {path} is damaged from byte {start} to {end}",
                 path=segment.path,
                 start=at,
                 end=one.entry.record_at,
@@ -200,7 +204,7 @@ def _scan(segment: Segment, file: Source, size: int) -> list[Entry]:
 
 
 def read_back(entry: Entry, file: Source) -> tuple[bytes, bytes] | None:
-    """A record's bytes and its block digests; None where they are not what was written."""
+    """Return a record's data and block digests, or None if they fail verification."""
     data = record.read(file, entry.digests_end - entry.bytes_at, entry.bytes_at)
     length = entry.chunk.length
     content, digests = data[:length], data[length:]

@@ -17,7 +17,7 @@ from contextlib import closing, suppress
 from twisted.logger import Logger
 
 from filegrid.chunk import compaction, record, segment
-from filegrid.chunk.compaction import Leaving
+from filegrid.chunk.compaction import Compaction
 from filegrid.chunk.record import Content, Entry
 from filegrid.chunk.segment import Segment
 from filegrid.errors import GridError, IntegrityError, InternalError, NoSuchChunk
@@ -73,7 +73,7 @@ class Segments:
         self._file: File | None = None
         self._entries: list[Entry] = []  # of the active segment
         self._compacting = threading.Lock()  # guards the next
-        self._leaving: Leaving | None = None  # what is being compacted
+        self._leaving: Compaction | None = None  # what is being compacted
         self._marking = threading.Lock()  # held while removals are noted on disk
         self._lock = threading.Lock()  # guards all below, and is never held during I/O
         self._waiting: list[_Waiting] = []
@@ -369,7 +369,7 @@ class Segments:
 
     # Compacting.
 
-    def _begin(self, room_bytes: int) -> Leaving | None:
+    def _begin(self, room_bytes: int) -> Compaction | None:
         with self._writing:
             with self._lock:
                 segments = list(self._segments.values())
@@ -378,11 +378,13 @@ class Segments:
                 return None
             if where is self._active and self._file is not None:
                 self._let_go(self._file)
-        leaving = Leaving(where, [entry for place, entry in self._all_places() if place is where])
+        leaving = Compaction(
+            where, [entry for place, entry in self._all_places() if place is where]
+        )
         segment.cut(self._disk, where, leaving.end)
         return leaving
 
-    def _move(self, leaving: Leaving, moving: list[Entry]) -> list[Chunk]:
+    def _move(self, leaving: Compaction, moving: list[Entry]) -> list[Chunk]:
         """Returns those that are damaged."""
         where = leaving.where
         moved, waiting, damaged = [], [], []

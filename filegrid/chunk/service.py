@@ -8,12 +8,12 @@ from functools import partial
 from google.protobuf.message import Message
 from twisted.logger import Logger
 
-from filegrid.chunk.disk_monitor import Disks
+from filegrid.chunk.disk_monitor import DiskMonitor
 from filegrid.chunk.fence import Fence
 from filegrid.chunk.head_links import HeadLinks
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.replicator import Copying
+from filegrid.chunk.replicator import Replicator
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.store import SMALL_BYTES, Store
@@ -107,10 +107,10 @@ class ChunkServer:
             path=folder.within("verified.sqlite"),
         )
         self._pace = Pace(runtime, self._meter, settings.repair.mib_per_second)
-        self._copying = Copying(
+        self._copying = Replicator(
             runtime, store, inventory, self._pool, self._meter, self._scrub, self._pace
         )
-        self._disks = Disks(runtime, store, inventory)
+        self._disks = DiskMonitor(runtime, store, inventory)
         self._revoked = RevokedList(runtime, folder)
         self._tasks = Tasks("tidying")
         self._links: dict[Link, None] = {}  # in order: every run is alike
@@ -258,7 +258,7 @@ class ChunkServer:
     async def _page(self, caller: Caller, request: wire.Inventory) -> wire.InventoryPage:
         if request.HasField("order"):  # a head that only follows asks too, and orders nothing
             await self._hear(request.order)
-        if request.listed and self._heads.tell_all(caller.link):
+        if request.listed and self._heads.flush_changes(caller.link):
             return wire.InventoryPage(listed=True, lost_disks=self._inventory.lost_disks)
         chunks, more = self._inventory.page(request.after, min(request.limit, MAX_PAGE))
         return wire.InventoryPage(

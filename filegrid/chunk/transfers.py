@@ -17,7 +17,7 @@ from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
 from filegrid.chunk.open_files import OpenFiles
 from filegrid.chunk.reader import ChunkReader
-from filegrid.chunk.receiver import Forward, begin, intake_from
+from filegrid.chunk.receiver import Forwarder, begin, receiver_for
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.ticket_check import Gate
 from filegrid.chunk.volumes import Volumes
@@ -105,7 +105,7 @@ class Transfers:
     async def write(self, caller: Caller, request: wire.WriteChunk) -> wire.Written:
         """Store a chunk and pass it on (R16: answered once it is durable here and behind us)."""
         self._gate.check_writer(caller.peer, request.chunk_id, request.ticket)
-        intake = intake_from(caller.link, self._runtime.clock, self._meter)
+        intake = receiver_for(caller.link, self._runtime.clock, self._meter)
         caller.receive_into(intake)
         onward = _Onward(list(request.next))
         try:
@@ -118,7 +118,7 @@ class Transfers:
                     request.origin,
                     request.most_bytes,
                 )
-                forward = Forward(onward.link, onward.exchange) if onward.exchange else None
+                forward = Forwarder(onward.link, onward.exchange) if onward.exchange else None
                 chunk = await intake.run(writer, self._runtime.threads, forward, self._admit)
         except Exception as error:
             self._store.blame(ChunkId(request.chunk_id), error)

@@ -17,7 +17,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
-from filegrid.chunk.scrub import BUSY_TRANSFERS, LATE, MAX_HURRY, ROUND, Scrub, pace
+from filegrid.chunk.scrub import (
+    BUSY_TRANSFERS,
+    LATE_FRACTION,
+    MAX_SPEEDUP,
+    PASS_FRACTION,
+    Scrub,
+    scrub_rate,
+)
 from filegrid.chunk.scrub_times import Verifications, open_verifications
 from filegrid.config.client import DAY_SECONDS
 from filegrid.errors import DiskFailed, GridError
@@ -39,10 +46,12 @@ class Pace(SynchronousTestCase):
     @given(st.floats(1, 1e15), st.floats(0.1, 1e8), st.floats(0, 3))
     def test_bounds(self, cost: float, deadline: float, waited: float) -> None:
         """A round fits in the deadline; never slower than usual, never faster than allowed."""
-        usual = cost / (ROUND * deadline)
-        found = pace(cost_bytes=cost, deadline_seconds=deadline, waited_seconds=waited * deadline)
-        self.assertTrue(usual <= found <= MAX_HURRY * usual)
-        if waited < LATE:
+        usual = cost / (PASS_FRACTION * deadline)
+        found = scrub_rate(
+            cost_bytes=cost, deadline_seconds=deadline, waited_seconds=waited * deadline
+        )
+        self.assertTrue(usual <= found <= MAX_SPEEDUP * usual)
+        if waited < LATE_FRACTION:
             self.assertEqual(found, usual)
 
 
@@ -191,7 +200,7 @@ class Rounds(SynchronousTestCase):
     def test_busy(self) -> None:
         """Under load nothing is read, until the deadline comes near: then nothing stops it."""
         self.meter.transfers = BUSY_TRANSFERS
-        self.advance(DEADLINE * LATE - 10)
+        self.advance(DEADLINE * LATE_FRACTION - 10)
         self.assertEqual(self.read, [])
         self.advance(DEADLINE - self.clock.seconds() + 60)
         self.assertEqual(len({one for _, one in self.read}), 10)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.chunk.load import CLIENTS_GONE_SECONDS, LENT_SECONDS, Meter
+from filegrid.chunk.load import CLIENT_IDLE_SECONDS, LOCAL_READ_SECONDS, Meter
 from filegrid.chunk.throttle import YIELDING_BYTES_PER_SECOND, Pace
 from filegrid.model import CRITICAL_FACTOR
 from filegrid.simulation.grid import SimulatedGrid
@@ -58,12 +58,12 @@ class PaceTests(SynchronousTestCase):
             self.assertAlmostEqual(self.seconds(pace, size, nearby=True), size / MIB / FAST, 2)
         self.assertAlmostEqual(slowly, size / YIELDING_BYTES_PER_SECOND, 2)
         self.assertAlmostEqual(self.seconds(pace, size), slowly, 2)
-        self.clock.advance(CLIENTS_GONE_SECONDS)
+        self.clock.advance(CLIENT_IDLE_SECONDS)
         self.assertAlmostEqual(self.seconds(pace, size), size / MIB / FAST, 2)
 
     def test_borrowed(self) -> None:
         """Who borrowed a file reads it unseen."""
         pace = Pace(self.runtime, self.meter, FAST)
         self.meter.lent()
-        self.clock.advance(LENT_SECONDS / 2)
+        self.clock.advance(LOCAL_READ_SECONDS / 2)
         self.assertGreater(self.seconds(pace, MIB), MIB / YIELDING_BYTES_PER_SECOND / 2)

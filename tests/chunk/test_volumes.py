@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.chunk.disk_monitor import Disks
+from filegrid.chunk.disk_monitor import DiskMonitor
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.volume import Checked, Condition, Volume
 from filegrid.chunk.volumes import Volumes
@@ -48,7 +48,7 @@ class Hanging(SynchronousTestCase):
 
         runtime = mock.Mock(clock=clock, sleep=lambda seconds: deferLater(clock, seconds))
         runtime.threads = mock.Mock(run=run, lane=lane)
-        disks = Disks(runtime, Volumes([volume(), volume()], random.Random(1)), Inventory([]))
+        disks = DiskMonitor(runtime, Volumes([volume(), volume()], random.Random(1)), Inventory([]))
         disks.start()
         clock.pump([0.5] * 8)
         runtime.more_threads.assert_not_called()  # it may be busy
@@ -74,7 +74,7 @@ class ComingBack(SynchronousTestCase):
 
         runtime = mock.Mock(sleep=lambda _: succeed(None))
         runtime.threads.run = run
-        disks = Disks(runtime, self.volumes, inventory)
+        disks = DiskMonitor(runtime, self.volumes, inventory)
         disks._forget = inventory.listen(self.volumes.changed)
 
         def attach() -> list[Chunk]:

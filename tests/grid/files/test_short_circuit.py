@@ -7,7 +7,7 @@ from dataclasses import replace
 from unittest import mock
 
 from filegrid.chunk import transfers
-from filegrid.chunk.replicator import Copying
+from filegrid.chunk.replicator import Replicator
 from filegrid.chunk.transfers import Transfers
 from filegrid.client.read.source import Source
 from filegrid.client.servers.context import Context
@@ -152,7 +152,7 @@ class ShortCircuit(ShortCircuitCase):
     def test_heals(self) -> None:
         """Servers of one machine copy from each other's files."""
         never = mock.Mock(side_effect=AssertionError("copied over the network"))
-        with mock.patch.object(Copying, "_copy_sent", never):
+        with mock.patch.object(Replicator, "_copy_sent", never):
             self.lose_a_server()
 
     def test_file_is_broken(self) -> None:

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from unittest import mock
 
-from filegrid.chunk.disk_monitor import Disks
+from filegrid.chunk.disk_monitor import DiskMonitor
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.store import Store
 from filegrid.chunk.volume import Checked, Condition
@@ -140,7 +140,7 @@ class Several(DiskCase):
         volume = next(one for one in self.victim.node._store if one.path == "/disk-2")
         with (
             mock.patch.object(volume, "attach", wraps=volume.attach) as attach,
-            mock.patch.object(Disks, "_pause", lambda disks: disks._runtime.sleep(6)),
+            mock.patch.object(DiskMonitor, "_pause", lambda disks: disks._runtime.sleep(6)),
         ):
             self.mount("/disk-2")
             self.grid.advance(60)
@@ -159,7 +159,7 @@ class Several(DiskCase):
         lost = Checked(condition=Condition.LOST, trouble="it has not answered for 5 s")
         with (
             mock.patch("filegrid.chunk.disk_monitor.AT_ONCE", 1),
-            mock.patch.object(Disks, "_pause", lambda disks: disks._runtime.sleep(1)),
+            mock.patch.object(DiskMonitor, "_pause", lambda disks: disks._runtime.sleep(1)),
         ):
             node._disks._tasks.begin(node._disks._found(volume, lost))
             self.grid.advance(1)
