@@ -18,7 +18,7 @@ from filegrid.levels import RELEASES, Level
 class Format:
     """An on-disk format.
 
-    :ivar description: a human-readable description.
+    :ivar what: a human-readable description.
     :ivar defined_in: the module that documents the layout.
     :ivar releases: for each version that this release reads, the oldest release that can read it.
     """

@@ -19,7 +19,7 @@ MAX_NAME_BYTES = 255
 _INVALID_NAMES = frozenset({"", ".", ".."})
 
 
-def split_path(path: str, most_bytes: int = MAX_PATH_BYTES) -> list[str]:
+def split_path(path: str, max_bytes: int = MAX_PATH_BYTES) -> list[str]:
     """Split an absolute grid path into its names. The root has none.
 
     A name is any non-empty UTF-8 text of at most 255 bytes that contains neither ``/`` nor NUL and
@@ -35,8 +35,8 @@ def split_path(path: str, most_bytes: int = MAX_PATH_BYTES) -> list[str]:
     except UnicodeEncodeError:
         shown = path.encode("utf-8", "backslashreplace").decode()
         raise InvalidPath("a grid path must be valid UTF-8", shown) from None
-    if len(encoded) > most_bytes:
-        raise InvalidPath(f"the path is longer than {most_bytes} bytes", path[:60] + "...")
+    if len(encoded) > max_bytes:
+        raise InvalidPath(f"the path is longer than {max_bytes} bytes", path[:60] + "...")
     if path == "/":
         return []
     names = path[1:].split("/")

@@ -136,7 +136,7 @@ def leave(token: Token[Trace | None]) -> None:
 
 
 class part:
-    """A context manager that times one phase of the current request: ``with phase("disk"):``.
+    """A context manager that times one phase of the current request: ``with part("disk"):``.
 
     :param is_others: whether the phase only waits, for the caller or for the next node.
     """

@@ -104,7 +104,7 @@ def find_client_config(explicit: str | None, environ: Mapping[str, str]) -> Path
         if not path.exists():
             raise NoSuchPath("no such configuration file", named)
         return path
-    home = environ.get("HOME") or os.path.expanduser("~")  # noqa: PTH111  # it may stay as it is
+    home = environ.get("HOME") or os.path.expanduser("~")  # noqa: PTH111  # must not raise
     for path in (Path("grid.toml"), Path(home) / ".config" / "filegrid" / "grid.toml"):
         if path.exists():
             return path
