@@ -3,7 +3,11 @@
 ====================  ==================  ====================================================
 offset                bytes               content
 ====================  ==================  ====================================================
-  0                     8192                a header page (:mod:`filegrid.storage.header`)
+0                     8192                a header page (:mod:`filegrid.storage.header`) with
+                                          the magic ``FGchunk`` and a line feed, containing
+                                          ``filegrid.wire.ChunkHeader``
+8192                  length of chunk     the chunk's data
+next 4 KiB boundary   32 for each block   the digests of its 64 KiB blocks
 ====================  ==================  ====================================================
 """
 
