@@ -8,6 +8,7 @@ import shlex
 import time
 
 from click.testing import CliRunner, Result
+from twisted.logger import globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.inventory import Inventory
@@ -18,6 +19,10 @@ from filegrid.simulation.faults.scenario import Scenario
 
 
 class Simulate(SynchronousTestCase):
+    def setUp(self):
+        # A forked run must not log into the pipe between this trial worker and its manager.
+        self.patch(globalLogPublisher, "_observers", [])
+
     def simulate(self, *arguments: str) -> Result:
         return CliRunner().invoke(cli, ["simulate", *arguments])
 
