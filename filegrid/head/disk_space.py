@@ -1,4 +1,4 @@
-"""Whether this head's disk has room for more names, and what is held back of it (R22)."""
+"""Monitor the free space on this head's disk, and keep an emergency reserve file (R22)."""
 
 from __future__ import annotations
 
@@ -10,28 +10,29 @@ from filegrid.runtime import Disk, Runtime
 from filegrid.storage.disk import whole_or_gone
 
 RESERVE_BYTES = 64 * 1024 * 1024
-"""Left for removals, which are logged too, and for the log until it is cut: below this nothing new
-gets a name."""
+"""Below this much free space, no new files or folders are created. The rest is kept for removals,
+which are logged too, and for the log to grow until it is truncated.
+"""
 
-ROOMY_BYTES = 4 * RESERVE_BYTES
-"""Below this the contents of short files do not come with their names: between two looks they could
-fill the rest."""
+MIN_FREE_FOR_INLINE_BYTES = 4 * RESERVE_BYTES
+"""Below this much free space, inline data is refused: it could fill the disk between two checks."""
 
-HELD_BYTES = 16 * 1024 * 1024
-"""Held back by a file that goes when others have filled the disk: removals need some room then, and
-a head that ended needs some to start."""
+BALLAST_BYTES = 16 * 1024 * 1024
+"""The size of the ballast file, which is deleted when other programs have filled the disk. Removals
+need some free space then, and so does a head that restarts.
+"""
 
-_HELD = "held-back"
+_BALLAST_FILE = "held-back"
 
-LOOK_SECONDS = 2.0
+CHECK_SECONDS = 2.0
 
 
 class DiskSpace:
-    """Looks at the disk now and then.
+    """Periodically checks the free space on the head's disk.
 
-    :param folder: on the disk.
-    :ivar is_short: whether less than the reserve is free.
-    :ivar is_roomy: whether there is more than names need.
+    :param folder: a folder on that disk.
+    :ivar is_short: whether less than `RESERVE_BYTES` is free.
+    :ivar is_roomy: whether enough space is free to accept inline data.
     """
 
     def __init__(self, runtime: Runtime, folder: str) -> None:
@@ -39,45 +40,45 @@ class DiskSpace:
         self.is_roomy = True
         self._runtime = runtime
         self._folder = folder
-        self._looked_at = -math.inf
-        self._tasks = Tasks("looking for room")
+        self._checked_at = -math.inf
+        self._tasks = Tasks("checking free disk space")
 
     def turn(self) -> None:
         now = self._runtime.clock.seconds()
-        if now - self._looked_at >= LOOK_SECONDS and not len(self._tasks):
-            self._looked_at = now
-            self._tasks.begin(self._look())
+        if now - self._checked_at >= CHECK_SECONDS and not len(self._tasks):
+            self._checked_at = now
+            self._tasks.begin(self._check())
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    async def _look(self) -> None:
+    async def _check(self) -> None:
         disk = self._runtime.disk
         try:
-            free_bytes = await self._runtime.threads.run(hold_back, disk, self._folder)
+            free_bytes = await self._runtime.threads.run(maintain_ballast, disk, self._folder)
         except OSError:
-            return  # whoever writes the log finds out
+            return  # the log writer will report the disk error
         self.is_short = free_bytes < RESERVE_BYTES
-        self.is_roomy = free_bytes >= ROOMY_BYTES
+        self.is_roomy = free_bytes >= MIN_FREE_FOR_INLINE_BYTES
 
 
-def hold_back(disk: Disk, folder: str) -> int:
-    """Hold some room back where there is enough, and give it where there is as good as none.
+def maintain_ballast(disk: Disk, folder: str) -> int:
+    """Create the ballast file if there is enough space, or delete it if the disk is nearly full.
 
-    :returns: how many bytes were free.
-    :raises OSError: where the disk does not say that.
+    :returns: the number of bytes that were free beforehand.
+    :raises OSError: if the free space cannot be determined.
     """
-    path, free_bytes = f"{folder}/{_HELD}", give_back(disk, folder)
-    if free_bytes >= RESERVE_BYTES + HELD_BYTES and not disk.exists(path):
+    path, free_bytes = f"{folder}/{_BALLAST_FILE}", release_ballast(disk, folder)
+    if free_bytes >= RESERVE_BYTES + BALLAST_BYTES and not disk.exists(path):
         with suppress(OSError), whole_or_gone(disk, path), closing(disk.create(path)) as file:
-            file.reserve(HELD_BYTES)  # a quota may be against it
+            file.reserve(BALLAST_BYTES)  # may exceed a quota
     return free_bytes
 
 
-def give_back(disk: Disk, folder: str) -> int:
-    """Give what is held where the disk is as good as full; the rest is as of :func:`hold_back`."""
+def release_ballast(disk: Disk, folder: str) -> int:
+    """Delete the ballast file if the disk is nearly full. Return the bytes free beforehand."""
     free_bytes = disk.space(folder)[1]
-    if free_bytes < HELD_BYTES:
-        with suppress(OSError):  # nothing may be held
-            disk.remove(f"{folder}/{_HELD}")
+    if free_bytes < BALLAST_BYTES:
+        with suppress(OSError):  # the file may not exist
+            disk.remove(f"{folder}/{_BALLAST_FILE}")
     return free_bytes

@@ -1,4 +1,4 @@
-"""What the passing of time ends: sessions, what lies in the trash, what policies replace."""
+"""Expire sessions, purge the trash, and apply changed folder policies to existing files."""
 
 from __future__ import annotations
 
@@ -13,21 +13,22 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.protocol.wire import journal_pb2 as journal
 
-PURGED_AT_ONCE = 256
-"""Nodes and chunks taken out of the trash by one entry of the log."""
+PURGE_BATCH = 256
+"""The number of nodes and chunks that one log entry purges from the trash."""
 
-YIELDED_AT_ONCE = 16
-"""Of what is in the trash, in one turn, while disks are full."""
+MAX_EARLY_PURGES = 16
+"""The maximum number of early purges per tick while the disks are full."""
 
 POLICY_BATCHES = 8
-"""Entries in one turn that have files follow the policies of their folders; changes wait for no
-more than one of them."""
+"""The maximum number of log entries per tick that apply folder policies to files. A client's change
+waits for at most one of them.
+"""
 
 _log = Logger()
 
 
 class Expiry:
-    """Logs it, for a leader."""
+    """Proposes the log entries for expiry on behalf of the leader."""
 
     def __init__(
         self,
@@ -45,7 +46,7 @@ class Expiry:
         self._collector = collector
 
     async def turn(self) -> None:
-        """Log what the passing of time has ended (R9: log time, not a clock's)."""
+        """Log everything that has expired, measured in log time rather than by a clock (R9)."""
         now_ms = self._ledger.log_time_ms
         due = self._namespace.sessions_due(now_ms)
         try:
@@ -53,32 +54,33 @@ class Expiry:
                 expired = journal.ExpireSessions(sessions=due)
                 await self._ledger.propose(journal.Command(expire_sessions=expired))
             while self._namespace.purge_due(now_ms):
-                purge = journal.PurgeTrash(limit=PURGED_AT_ONCE)
+                purge = journal.PurgeTrash(limit=PURGE_BATCH)
                 await self._ledger.propose(journal.Command(purge_trash=purge))
             for _ in range(POLICY_BATCHES):
                 if not self._namespace.policies_to_apply():
                     break
-                apply = journal.ApplyPolicies(limit=PURGED_AT_ONCE)
+                apply = journal.ApplyPolicies(limit=PURGE_BATCH)
                 await self._ledger.propose(
                     journal.Command(apply_policies=apply, replication=self._settings.replication)
                 )
-            await self._yield_trash()
+            await self._purge_early()
         except GridError as error:
-            _log.warn("what has expired stays for now: {error}", error=error)
+            _log.warn("could not expire sessions and trash; will retry: {error}", error=error)
 
-    async def _yield_trash(self) -> None:
-        """Under pressure the oldest in the trash yields (R22), until enough is on its way back.
+    async def _purge_early(self) -> None:
+        """Purge the oldest trash early while the disks are full (R22).
 
-        That comes only after the grace; all the trash would be gone by then.
+        Space that is about to be reclaimed counts as free. It is only reclaimed after the grace
+        period, and the whole trash would otherwise be purged by then.
         """
-        for _ in range(YIELDED_AT_ONCE):
+        for _ in range(MAX_EARLY_PURGES):
             if not self._is_full() or not self._namespace.list_trash(0, 1):
                 return
-            purge = journal.PurgeTrash(limit=PURGED_AT_ONCE, early=True)
+            purge = journal.PurgeTrash(limit=PURGE_BATCH, early=True)
             await self._ledger.propose(journal.Command(purge_trash=purge))
 
     def _is_full(self) -> bool:
-        """Whether there is too little room for a chunk, also when what was released is gone."""
+        """Return whether a chunk would not fit even after pending garbage collection."""
         wanted = self._settings.chunk_bytes, decode_scheme(self._settings.replication).replicas
         return self._capacity.is_full(*wanted) and self._capacity.is_full(
             *wanted, self._collector.coming_bytes()

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from filegrid.head.api.accounts import Access
-from filegrid.head.api.allocation import Placing
-from filegrid.head.api.enrollment import Joining
-from filegrid.head.api.failure_reports import Complaints
-from filegrid.head.api.files import Verbs
-from filegrid.head.api.listings import Listings
+from filegrid.head.api.accounts import AccountHandlers
+from filegrid.head.api.allocation import AllocationHandlers
+from filegrid.head.api.enrollment import EnrollmentHandlers
+from filegrid.head.api.failure_reports import FailureReportHandlers
+from filegrid.head.api.files import FileHandlers
+from filegrid.head.api.listings import ListingHandlers
 from filegrid.head.api.manifests import Manifests
-from filegrid.head.api.operations import Operations
-from filegrid.head.api.permissions import Grants
-from filegrid.head.api.shares import Shares
+from filegrid.head.api.operations import OperatorHandlers
+from filegrid.head.api.permissions import GrantHandlers
+from filegrid.head.api.shares import ShareHandlers
 from filegrid.head.context import HeadContext
 from filegrid.head.leader_workers import LeaderWorkers
 from filegrid.head.status import StatusReport
@@ -54,7 +54,7 @@ class LeaderHandlers:
             tickets=workers.tickets,
             level=lambda: head.log.level,
         )
-        verbs = Verbs(
+        verbs = FileHandlers(
             runtime,
             settings.grid,
             namespace=namespace,
@@ -66,7 +66,7 @@ class LeaderHandlers:
             settling=workers.flusher,
             level=lambda: head.log.level,
         )
-        placing = Placing(
+        placing = AllocationHandlers(
             runtime,
             settings.grid,
             namespace=namespace,
@@ -75,7 +75,7 @@ class LeaderHandlers:
             collector=workers.healing.collector,
             tickets=workers.tickets,
         )
-        operations = Operations(
+        operations = OperatorHandlers(
             fleet=fleet,
             healing=workers.healing,
             backups=head.backups,
@@ -83,7 +83,7 @@ class LeaderHandlers:
             address_of=self._address_of,
             level=lambda: head.log.level,
         )
-        self.joining = Joining(
+        self.joining = EnrollmentHandlers(
             runtime,
             settings,
             head.identity,
@@ -95,15 +95,15 @@ class LeaderHandlers:
             verbs,
             manifests,
             operations,
-            Access(namespace, runtime.revocations, propose=propose),
+            AccountHandlers(namespace, runtime.revocations, propose=propose),
             self.joining,
             workers.key_use,
             workers.watches,
             placing,
-            Complaints(fleet, workers.reach),
-            Listings(namespace),
-            Grants(namespace, head.clients),
-            Shares(runtime, namespace, log_time_ms=term.log_time_ms),
+            FailureReportHandlers(fleet, workers.reach),
+            ListingHandlers(namespace),
+            GrantHandlers(namespace, head.clients),
+            ShareHandlers(runtime, namespace, log_time_ms=term.log_time_ms),
         )
         self.methods = {
             name: method for handler in handlers for name, method in methods_of(handler).items()

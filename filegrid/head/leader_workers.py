@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from filegrid.head.api.access_keys import KeyUse
-from filegrid.head.api.tickets import Tickets
-from filegrid.head.api.watches import Watches
+from filegrid.head.api.access_keys import AccessKeyUsage
+from filegrid.head.api.tickets import TicketIssuer
+from filegrid.head.api.watches import WatchHandlers
 from filegrid.head.context import HeadContext
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.expiry import Expiry
@@ -14,8 +14,8 @@ from filegrid.head.inline.cache import Hot
 from filegrid.head.inline.flusher import Settling
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.connectivity import Hearing
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.connectivity import ConnectivityMonitor
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.servers.reachability import Reach
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.term import Term
@@ -39,7 +39,7 @@ class LeaderWorkers:
         namespace, fleet = head.namespace, head.fleet
         name, ends, propose = head.identity.name, head.guard.ends, term.ledger.propose
         self.reach = Reach(runtime, fleet.roster, head.pool, name=name)
-        self.hearing = Hearing(
+        self.hearing = ConnectivityMonitor(
             runtime, head.council, fleet.roster, namespace, term.other_heads.hand_over
         )
         self.recorder = EventRecorder(runtime, namespace, fleet, propose=propose)
@@ -66,7 +66,7 @@ class LeaderWorkers:
             fleet,
             head.pool,
             min_replicas=settings.grid.min_replicas,
-            new_session=lambda: Deposit(name, propose, term.log_time_ms),
+            new_session=lambda: InternalSession(name, propose, term.log_time_ms),
         )
         self.backups = ScheduledBackups(
             runtime,
@@ -94,7 +94,7 @@ class LeaderWorkers:
             ends=ends,
         )
         self.inline_cache = Hot(namespace, fleet, head.pool, lambda: self.flusher.inline_bytes)
-        self.tickets = Tickets(
+        self.tickets = TicketIssuer(
             namespace,
             runtime.secret_bytes,
             propose=propose,
@@ -102,10 +102,10 @@ class LeaderWorkers:
             period_seconds=settings.grid.ticket_seconds,
             servers_have_keys=fleet.roster.all_have_ticket_keys,
         )
-        self.watches = Watches(
+        self.watches = WatchHandlers(
             runtime, namespace, check=lambda: term.upgrade.check(_NEEDS_CHANGE_HISTORY)
         )
-        self.key_use = KeyUse(runtime, namespace, propose=propose)
+        self.key_use = AccessKeyUsage(runtime, namespace, propose=propose)
         self.all: list[Worker] = [
             self.hearing,
             self.reach,
@@ -121,6 +121,6 @@ class LeaderWorkers:
             # Purging millions of trashed files takes minutes, and must not delay the jobs below.
             Periodic(Tasks("expiring sessions and trash", ends), expiry.turn),
             Periodic(
-                term.tasks, term.other_heads.keep_voters, term.upgrade.turn, self.tickets.turn
+                term.tasks, term.other_heads.reconcile_voters, term.upgrade.turn, self.tickets.turn
             ),
         ]

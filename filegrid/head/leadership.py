@@ -1,4 +1,4 @@
-"""What a head does while it leads, and only then."""
+"""The life cycle of a head's term as leader."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from twisted.logger import Logger
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest, NotLeader
 from filegrid.head.api import permissions
-from filegrid.head.api.access_keys import acting
+from filegrid.head.api.access_keys import resolve_acting_user
 from filegrid.head.context import HeadContext
 from filegrid.head.leader_handlers import LeaderHandlers
 from filegrid.head.leader_workers import LeaderWorkers
@@ -25,27 +25,27 @@ from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 
 FIRST_LINEAGE = 1
-"""Of a grid that was created; a restored or rebuilt one has a higher one (R12)."""
+"""The lineage of a newly created grid. Restoring or rebuilding a grid raises it (R12)."""
 
 _log = Logger()
 
 
 class Leadership:
-    """One epoch of one leader.
+    """One head's leadership during one epoch.
 
-    :ivar serving: from when the barrier of the epoch is committed (R4) until the end.
+    :ivar serving: true from when the epoch's barrier entry is committed (R4) until the term ends.
     """
 
     def __init__(self, head: HeadContext, epoch: Epoch) -> None:
         self.serving = False
-        self.term = Term(head, epoch, self._need_lead)
+        self.term = Term(head, epoch, self._require_leadership)
         self.workers = LeaderWorkers(head, self.term)
         self._handlers = LeaderHandlers(head, self.term, self.workers)
         self._head = head
         self._log = head.log
         self._name = head.identity.name
 
-    # From the beginning to the end.
+    # Starting and ending the term.
 
     def begin(self) -> None:
         self._log.grown = self.term.shipping.tell
@@ -56,11 +56,11 @@ class Leadership:
     async def _begin(self) -> None:
         try:
             await self.term.ledger.start()
-            await self._need_grid()
+            await self._ensure_grid()
         except (GridError, CancelledError) as error:
-            _log.info("the term ended before it began: {error}", error=error)
+            _log.info("lost leadership before starting to serve: {error}", error=error)
             return
-        self._head.fleet.registry.refresh()  # a state that was installed says so without commands
+        self._head.fleet.registry.refresh()  # a state transfer changes it without any command
         self._head.fleet.roster.lead(
             self._head.namespace.registers().lineage,
             self.term.epoch,
@@ -70,27 +70,27 @@ class Leadership:
             self.workers.tickets.word,
         )
         self.serving = True
-        _log.info("{name} leads epoch {epoch}", name=self._name, epoch=self.term.epoch)
+        _log.info("{name} is the leader in epoch {epoch}", name=self._name, epoch=self.term.epoch)
 
     def end(self, reason: str) -> None:
-        """Answer nothing as leader any more, from this very moment."""
+        """Stop serving as the leader immediately."""
         self.serving = False
         self._log.grown = lambda: None
         self._log.followed = lambda: self._log.last_index
         self.term.shipping.end()
         self._head.fleet.roster.follow()
         self.workers.watches.end()
-        self.term.ledger.end(NotLeader(f"this head leads no more ({reason})", self._name))
+        self.term.ledger.end(NotLeader(f"this head is no longer the leader ({reason})", self._name))
 
     async def ended(self) -> None:
-        """Return once nothing of it runs any more."""
+        """Stop the term's workers and wait until all its tasks have ended."""
         for worker in self.workers.all:
             await worker.stop()
         await self.term.shipping.ended()
         await self.term.ledger.drained()
 
-    async def _need_grid(self) -> None:
-        """Create the grid where this head was told to, once (R1)."""
+    async def _ensure_grid(self) -> None:
+        """Create the grid if none exists and this head was started with ``--create`` (R1)."""
         if self._head.namespace.registers().grid_id or not self._head.create:
             return
         created = journal.CreateGrid(
@@ -101,7 +101,7 @@ class Leadership:
         await self.term.ledger.propose(journal.Command(create_grid=created))
         await self.term.other_heads.configure({self._head.council.me})
 
-    # What it is told.
+    # Notifications and requests.
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
         self.term.ledger.applied(entries, outcomes)
@@ -109,35 +109,37 @@ class Leadership:
             worker.applied(entries, outcomes)
 
     def log_moved(self) -> None:
-        """More is durable here, or the configuration has changed."""
+        """Recompute the commit index after the durable log or the set of voters has changed."""
         self.term.shipping.count()
 
     async def serve(self, name: str, caller: Caller, request: Message) -> Message:
-        """Answer as the leader; and only if this head was it all the time (R5)."""
-        self._need_lead()
+        """Handle a request as the leader. A read fails if the lease ends meanwhile (R5)."""
+        self._require_leadership()
         revocations = self._head.runtime.revocations
-        caller = acting(name, caller, self._head.namespace, revocations, self.term.log_time_ms)
+        caller = resolve_acting_user(
+            name, caller, self._head.namespace, revocations, self.term.log_time_ms
+        )
         permissions.check(name, caller, self._head.namespace)
         try:
             answer = await self._handlers.methods[name].handle(caller, request)
-        except OverflowError as error:  # SQLite takes none above 63 bits
-            raise InvalidRequest(f"a number in it is too large ({error})") from error
+        except OverflowError as error:  # SQLite integers have at most 63 bits
+            raise InvalidRequest(f"a number in the request is too large ({error})") from error
         if not caller.call.HasField("once") and not isinstance(answer, Changed):
-            # What was read is answered only under a lease that still runs. A change is committed,
-            # whoever leads by now.
-            self._need_lead()
+            # A read is answered only while the lease is still valid. A change is already committed,
+            # whichever head is the leader now.
+            self._require_leadership()
         return answer
 
-    def _need_lead(self) -> None:
+    def _require_leadership(self) -> None:
         if not self.serving or self._log.failure or not self._head.council.may_serve():
-            raise NotLeader("this head does not lead", self._name)
+            raise NotLeader("this head is not the leader", self._name)
 
     def renew(self, request: Renew) -> Renewed:
-        """The next certificate of this very head."""
-        self._need_lead()
+        """Renew this head's own certificate."""
+        self._require_leadership()
         return self._handlers.joining.renew(self._head.identity, request)
 
-    # By itself.
+    # Periodic work.
 
     def tick(self) -> None:
         if self.serving:
@@ -147,7 +149,7 @@ class Leadership:
 
     def housekeep(self) -> None:
         if self._log.is_outrun:
-            _log.warn("{name} gives way: its disk hangs", name=self._name)
+            _log.warn("{name} is giving up leadership because its disk is stalled", name=self._name)
             self._head.council.hand_over(None)
             return
         self.term.other_heads.meet()
@@ -165,14 +167,16 @@ class Leadership:
         try:
             await self.term.ledger.propose(journal.Command(register_server=known))
         except GridError as error:
-            # Known to this head all the same; it is logged when it joins the next time.
-            _log.error("{name} is not registered: {error}", name=server.name, error=error)
+            # This head still uses the server, and retries when the server next joins.
+            _log.error(
+                "could not register chunk server {name}: {error}", name=server.name, error=error
+            )
 
     async def hand_over(self, target: Member) -> None:
-        """Let another head lead; raises as :meth:`.OtherHeads.hand_over` does."""
+        """Transfer leadership to `target`. See :meth:`.Followers.hand_over` for the errors."""
         await self.term.other_heads.hand_over(target)
 
     async def give_way(self, target: Member) -> None:
-        """As :meth:`hand_over`, to a head that is preferred; but not where it would be no use."""
-        await self.workers.hearing.need_ears(target)
+        """Transfer leadership to a preferred head, if it can reach enough chunk servers."""
+        await self.workers.hearing.require_connectivity(target)
         await self.term.other_heads.hand_over(target)

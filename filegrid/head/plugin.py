@@ -1,4 +1,4 @@
-"""What `twistd filegrid-head` runs."""
+"""The `twistd filegrid-head` plugin."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from filegrid.service.requirements import check_sqlite
 
 class Options(ServiceOptions):
     role = "head"
-    optFlags = [["create", None, "Create the grid, once, on an empty data folder."]]
+    optFlags = [["create", None, "Create a new grid if the data folder is empty."]]
 
 
 def make_service(options: Options) -> IService:
-    """A head with these options.
+    """Return the service that runs a head with these options.
 
-    :raises GridError: one line: what is wrong, and what mends it.
+    :raises GridError: if the head cannot start, with a one-line reason and fix.
     """
     check_sqlite()
     return NodeService(

@@ -1,4 +1,4 @@
-"""What a head, whether it leads or not, does about certificates that were revoked."""
+"""Enforce certificate revocations on every head, leader or not."""
 
 from __future__ import annotations
 
@@ -11,20 +11,20 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.runtime import Runtime
 
 
-class Revoked:
-    """Holds this process to what the log says, and tells the nodes that have no log."""
+class RevocationEnforcer:
+    """Applies the logged revocations to this process, and serves them to nodes without a log."""
 
     def __init__(self, runtime: Runtime, namespace: View) -> None:
         self._revocations = runtime.revocations
         self._namespace = namespace
-        self._taken = 0  # how many revocations the state had that was looked at last
-        self.look()
+        self._loaded_count = 0  # the state's revocation count at the last refresh
+        self.refresh()
 
-    def look(self) -> None:
-        """Heed what was revoked since the last look; the state may have come as a whole."""
+    def refresh(self) -> None:
+        """Load any new revocations, including those that arrived in a state transfer."""
         count = self._namespace.registers().revocations
-        if count != self._taken:
-            self._taken = count
+        if count != self._loaded_count:
+            self._loaded_count = count
             self._revocations.take(self._namespace.revocations())
 
     @answers(CHUNK_SERVERS | HEALTH_NODES, wire.ListRevoked)

@@ -1,4 +1,4 @@
-"""The head: its log and state, its part among the heads, and what it answers to whom."""
+"""The head server: wires together its log, state, election and request handlers."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest
-from filegrid.head.api.frame_limit import cut
-from filegrid.head.api.routing import Routing
+from filegrid.head.api.frame_limit import truncate_to_frame
+from filegrid.head.api.routing import RequestRouter
 from filegrid.head.cluster.addresses import HeadAddresses, other_heads
 from filegrid.head.cluster.standby import Standby
 from filegrid.head.cluster.verdicts import HealthVerdicts
@@ -29,8 +29,8 @@ from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.log.state_transfer import StateSender
 from filegrid.head.recovery.backups import Backups
 from filegrid.head.recovery.lineage import STATE
-from filegrid.head.revocations import Revoked
-from filegrid.head.servers.connectivity import heard
+from filegrid.head.revocations import RevocationEnforcer
+from filegrid.head.servers.connectivity import responding_servers
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import CLIENTS, HEADS, OPERATORS, Epoch, Identity, Role
@@ -54,27 +54,29 @@ from filegrid.runtime import Listener, Runtime
 from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.data_folder import DataFolder
 
-RUN_BYTES = 8
+RUN_ID_BYTES = 8
 
-TURN_SECONDS = 0.1
-"""Between two looks at the servers; a dead one is noticed so much later at most."""
+TICK_SECONDS = 0.1
+"""The interval between liveness checks, and so the longest extra delay in noticing a dead
+server.
+"""
 
 HOUSEKEEPING_SECONDS = 0.5
-"""Between two looks for what has expired, and for heads that have come."""
+"""The interval between checks for expired items and newly connected heads."""
 
 MAX_EVENTS = 2000
-"""In one answer; the newest of them."""
+"""The maximum number of events in one response. The newest are returned."""
 
 _log = Logger()
 
 
 class Head:
-    """One head server. All is open and loaded when it is made; :meth:`start` serves.
+    """One head server. It is fully loaded when constructed, and :meth:`start` begins serving.
 
-    :param identity: by its certificate, which expires at `certificate_expires_ms`.
-    :param ballot: what was stored last in `ballots`.
-    :param create: whether this head may make the grid, where its log is empty (R1).
-    :param on_fatal: called once where the log cannot be written any more: the process must end.
+    :param identity: the identity in its certificate, which expires at `certificate_expires_ms`.
+    :param ballot: the ballot last stored in `ballots`.
+    :param create: whether this head may create the grid if its log is empty (R1).
+    :param on_fatal: called once if the log can no longer be written. The process must then exit.
     """
 
     def __init__(
@@ -99,8 +101,8 @@ class Head:
         self._namespace = namespace
         self._leadership: Leadership | None = None
         self._listener: Listener | None = None
-        self._links: dict[Link, None] = {}  # in order: every run is alike
-        self._tasks = Tasks("a term that ends")
+        self._links: dict[Link, None] = {}  # an ordered set, to keep runs deterministic
+        self._tasks = Tasks("ending a term")
         me = Member(identity.name, folder.incarnation)
         self._log = HeadLog(
             runtime,
@@ -113,7 +115,7 @@ class Head:
         self._guard = Guard(self._log.fail)
         self._rollback = RollbackDetector(identity.name, on_fatal)
         self._on_disk = frame_pb2.OnDisk(
-            run=runtime.random.randbytes(RUN_BYTES),
+            run=runtime.random.randbytes(RUN_ID_BYTES),
             log_index=self._log.position.index,
             epoch=ballot.epoch,
         )
@@ -140,7 +142,7 @@ class Head:
         self._disk_space = DiskSpace(runtime, folder.path)
         self._log.is_roomy = lambda: self._disk_space.is_roomy
         self._ahead = Ahead(self._log)
-        self._revoked = Revoked(runtime, namespace)
+        self._revoked = RevocationEnforcer(runtime, namespace)
         self._standby = Standby(
             runtime,
             settings,
@@ -154,7 +156,7 @@ class Head:
             disk_space=self._disk_space,
             certificate_expires_ms=certificate_expires_ms,
         )
-        self._fleet = Fleet.of(runtime, settings, namespace, most_gap_seconds=10 * TURN_SECONDS)
+        self._fleet = Fleet.of(runtime, settings, namespace, most_gap_seconds=10 * TICK_SECONDS)
         self._roster = self._fleet.roster
         self._registry = self._fleet.registry
         self._redundancy = self._fleet.redundancy
@@ -189,20 +191,20 @@ class Head:
         self._loops = [
             Loop(
                 runtime.clock,
-                partial(self._try, self._turn),
-                seconds=TURN_SECONDS,
-                what="a turn of the head",
+                partial(self._run_guarded, self._tick),
+                seconds=TICK_SECONDS,
+                what="the head's tick",
             ),
             Loop(
                 runtime.clock,
-                partial(self._try, self._housekeep),
+                partial(self._run_guarded, self._housekeep),
                 seconds=HOUSEKEEPING_SECONDS,
                 what="the head's housekeeping",
             ),
         ]
 
     def _methods(self) -> Mapping[str, Method]:
-        routing = Routing(
+        routing = RequestRouter(
             self._runtime,
             self._namespace,
             self._guard,
@@ -214,9 +216,9 @@ class Head:
         )
 
     async def start(self) -> None:
-        """Listen, and take part in the election.
+        """Start listening and join the election.
 
-        :raises Unavailable: where the port is taken.
+        :raises Unavailable: if the port is in use.
         """
         await self._log.start()
         build = acceptor(Plane.CONTROL, self._runtime, self._hello, self)
@@ -226,35 +228,46 @@ class Head:
         for loop in self._loops:
             loop.start()
         _log.info(
-            "{name} listens at {address}",
+            "{name} is listening on {address}",
             name=self._identity.name,
             address=self._listener.address,
         )
 
     @property
     def leads(self) -> bool:
-        """Whether this head serves as the leader now."""
+        """Whether this head is currently serving as the leader."""
         return (
             self._leadership is not None and self._leadership.serving and self._council.may_serve()
         )
 
     def trouble(self) -> str:
-        """Why clients find no leader by this head; empty where they do."""
-        return "" if self._council.leader is not None else "no head leads that it knows of"
+        """Return why this head cannot direct clients to a leader, or "" if it can."""
+        return "" if self._council.leader is not None else "this head knows of no leader"
 
     def figures(self) -> Iterator[Family]:
-        yield sample("filegrid_own_leads", "Whether this head leads.", self.leads)
-        yield sample("filegrid_own_epoch", "In which this head is.", self._council.leader_epoch)
-        yield sample("filegrid_own_log_index", "The last entry of its log.", self._log.last_index)
+        yield sample("filegrid_own_leads", "Whether this head is the leader.", self.leads)
         yield sample(
-            "filegrid_own_applied_index", "The last in its state.", self._log.applied_index
+            "filegrid_own_epoch", "The current epoch of this head.", self._council.leader_epoch
         )
-        waits, what = self._log.disk_waits_seconds, "For which its disk has not ended a write."
+        yield sample(
+            "filegrid_own_log_index",
+            "The index of this head's last log entry.",
+            self._log.last_index,
+        )
+        yield sample(
+            "filegrid_own_applied_index",
+            "The index of the last log entry that this head has applied.",
+            self._log.applied_index,
+        )
+        waits, what = (
+            self._log.disk_waits_seconds,
+            "How long this head's current disk write has been pending.",
+        )
         yield sample("filegrid_own_disk_waits_seconds", what, waits)
 
     @property
     def voters(self) -> int:
-        """How many heads have a vote."""
+        """The number of voting heads."""
         return len(self._log.voters)
 
     @property
@@ -262,13 +275,13 @@ class Head:
         return len(self._fleet.capacity.candidates())
 
     async def stop(self) -> None:
-        """Take no more, finish what was accepted, and end."""
+        """Stop accepting requests, finish those in flight, and shut down."""
         if self._listener is not None:
             await self._listener.close()
         for loop in self._loops:
             loop.stop()
-        self._council.hand_over(None)  # the others need not wait for the lease to run out
-        self._end_leadership("it is stopping")
+        self._council.hand_over(None)  # so that the others need not wait for the lease to expire
+        self._end_leadership("it is shutting down")
         await self._council.stop()
         await self._tasks.finish()
         await self._roster.stop()
@@ -281,7 +294,7 @@ class Head:
         self._folder.close()
 
     async def renew(self, request: Renew) -> Renewed:
-        """Have the leader sign the next certificate of this head, which may lead itself."""
+        """Ask the leader, which may be this head, to renew this head's certificate."""
         if self._leadership is not None and self._leadership.serving:
             return self._leadership.renew(request)
         leader = self._council.leader
@@ -312,7 +325,7 @@ class Head:
             address=str(self._settings.address),
         )
 
-    # Its part among the heads, as the council tells it.
+    # Callbacks from the election driver.
 
     def lead(self, epoch: int) -> None:
         self._leadership = Leadership(self._context, Epoch(epoch))
@@ -325,18 +338,20 @@ class Head:
         self._end_leadership(reason)
 
     def follow(self, leader: Member, epoch: int) -> None:
-        _log.info("{leader} leads epoch {epoch}", leader=leader.name, epoch=epoch)
+        _log.info("{leader} is the leader in epoch {epoch}", leader=leader.name, epoch=epoch)
 
     def hand_over_to(self, target: Member) -> None:
         if self._leadership is not None:
-            self._tasks.begin(self._give_way(self._leadership, target))
+            self._tasks.begin(self._hand_over_to_preferred(self._leadership, target))
 
-    async def _give_way(self, leadership: Leadership, target: Member) -> None:
+    async def _hand_over_to_preferred(self, leadership: Leadership, target: Member) -> None:
         try:
             await leadership.give_way(target)
         except GridError as error:
             _log.info(
-                "{target} is preferred, and does not lead yet: {error}", target=target, error=error
+                "could not transfer leadership to the preferred head {target}: {error}",
+                target=target,
+                error=error,
             )
 
     def _end_leadership(self, reason: str) -> None:
@@ -359,7 +374,7 @@ class Head:
         if self._leadership is not None:
             self._leadership.applied(entries, outcomes)
 
-    # What it is asked.
+    # Request handlers.
 
     @answers(HEADS, ElectionMessage)
     async def _elect(self, caller: Caller, request: ElectionMessage) -> frame_pb2.Done:
@@ -370,11 +385,11 @@ class Head:
     async def _hear_servers(
         self, caller: Caller, request: replication.HearServers
     ) -> replication.ServersHeard:
-        return replication.ServersHeard(servers=await heard(self._roster))
+        return replication.ServersHeard(servers=await responding_servers(self._roster))
 
     @answers(CLIENTS, GetEvents)
     async def _get_events(self, caller: Caller, request: GetEvents) -> Events:
-        """What the log has noted, and what the health nodes keep beside it, in order."""
+        """Return the events from the log and from the health nodes, merged by time."""
         answer = await self._verdicts.get_events(caller, request)
         logged = self._namespace.last_events(MAX_EVENTS)
         elections = {one.epoch for one in logged if one.kind == Event.KIND_ELECTION}
@@ -385,18 +400,20 @@ class Head:
         ]
         events = sorted([*logged, *kept], key=lambda one: one.at_ms)
         found = Events(events=events[: -MAX_EVENTS - 1 : -1], incomplete=answer.incomplete)
-        cut(found.events)  # from which the oldest go
+        truncate_to_frame(found.events)  # newest first, so the oldest are dropped
         return Events(events=reversed(found.events), incomplete=answer.incomplete)
 
     @answers(CLIENTS | HEADS, GetStatus)
     async def _get_status(self, caller: Caller, request: Message) -> Message:
-        """Any head answers it: the leader itself, the others by asking the leader."""
+        """Return the grid's status. A standby head forwards the request to the leader."""
         if self._leadership is not None and self._leadership.serving:
             return await self._leadership.serve("get_status", caller, request)
         return await self._standby.get_status(caller, request)
 
     def _probed(self) -> health_pb2.Probed:
-        """What the health nodes judge by; from memory, whatever the disk does."""
+        """Return the response to a health probe, from memory so that a stalled disk cannot delay
+        it.
+        """
         leader = self._council.leader or Member("")
         return health_pb2.Probed(
             leader=leader.name,
@@ -422,12 +439,12 @@ class Head:
             if member.name == request.head:
                 await self._leadership.hand_over(member)
                 return frame_pb2.Done()
-        raise InvalidRequest("no head of this name can be reached", request.head)
+        raise InvalidRequest("no head with this name is reachable", request.head)
 
-    # By itself.
+    # Periodic work.
 
-    def _try(self, turn: Callable[[], None]) -> None:
-        """Once this head ends it has said why, and what fails then is no news."""
+    def _run_guarded(self, turn: Callable[[], None]) -> None:
+        """Run `step`. Suppress its error if the head is already exiting and has logged why."""
         try:
             turn()
         except Exception as error:
@@ -435,7 +452,7 @@ class Head:
             if self._log.failure is None:
                 raise
 
-    def _turn(self) -> None:
+    def _tick(self) -> None:
         if self._leadership is not None:
             self._leadership.tick()
         self._redundancy.look()
@@ -447,8 +464,8 @@ class Head:
         self._revoked.look()
         self._addresses.tick()
         self._standby.claim()
-        # Files are written all the time, and those who work for the leader judge only what was
-        # looked at. Before a server is called drained that must be everything.
+        # Files are written continuously, and the leader's workers act only on chunks that have been
+        # evaluated. All chunks must be evaluated before a server is reported as drained.
         self._redundancy.look(at_all=bool(self._registry.leaving))
         if self._leadership is not None:
             self._leadership.housekeep()

@@ -1,4 +1,4 @@
-"""A head from its data folder: all that is on its disk is opened, checked and finished first."""
+"""Open a head's data folder, verify its contents and finish any interrupted recovery."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from filegrid.config.settings import Settings
 from filegrid.errors import GridError, IntegrityError, InvalidRequest
 from filegrid.head.cluster.addresses import other_heads
-from filegrid.head.disk_space import give_back
+from filegrid.head.disk_space import release_ballast
 from filegrid.head.inline.replay import recall
 from filegrid.head.log import corruption
 from filegrid.head.log.journal import USUAL_SIZES, Journal, LogSizes
@@ -25,8 +25,9 @@ from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
 from filegrid.storage.disk import read_settled
 
 MAX_WAL_BYTES = 128 * 1024 * 1024
-"""Of SQLite's own log, to be saved from memory, which has it three times meanwhile. As a rule it
-has a quarter of this at most."""
+"""The largest SQLite write-ahead log that is rewritten from memory at startup, which takes three
+times its size. It normally reaches at most a quarter of this.
+"""
 
 
 def open_head(
@@ -41,17 +42,17 @@ def open_head(
     head: type[Head] = Head,
     state: type[Namespace] = Namespace,
 ) -> Head:
-    """Open a head's data folder and all that is in it. Blocks.
+    """Open a head's data folder and return the head. This call blocks.
 
-    A missing folder is made: an empty head cannot do harm, it joins as a new one (R2).
+    A missing folder is created. That is safe because an empty head joins as a new member (R2).
 
-    :param create: make the grid, where there is none yet.
-    :param head, state: other classes than the usual, as simulations have for an earlier release.
-    :raises GridError: one line: what is wrong with the folder, and what mends it.
+    :param create: create the grid if none exists yet.
+    :param head, state: replacement classes, with which the simulator imitates an earlier release.
+    :raises GridError: if the folder is unusable, with a one-line reason and fix.
     """
     path = str(settings.node.data)
-    with suppress(OSError):  # there may be no folder yet
-        give_back(runtime.disk, path)  # to count the start takes some room already
+    with suppress(OSError):  # the folder may not exist yet
+        release_ballast(runtime.disk, path)  # even updating the boot count needs free space
     folder = DataFolder.open(
         runtime.disk,
         path,
@@ -72,7 +73,7 @@ def open_head(
         finish(runtime.disk, folder, log, namespace)
         if recall(log, namespace):
             raise IntegrityError(
-                "the log lacks contents of files that the state counts on",
+                "the log lacks inline data that the metadata refers to",
                 folder.path,
                 advice=BEGIN_ANEW,
             )
@@ -120,21 +121,23 @@ def _check_empty_start(
 
 
 def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Namespace:
-    """The state as the disk has it, which may be older than it was shown last.
+    """Open the metadata database, which may be older than the state that was last served.
 
-    :raises IntegrityError: where it is damaged.
-    :raises DiskFailed: where it cannot be read or written.
+    :raises IntegrityError: if it is corrupt.
+    :raises DiskFailed: if it cannot be read or written.
     """
     with corruption.told(path):
         if disk.exists(path):
             disk.settle(path)
         if disk.exists(wal := f"{path}-wal"):
-            _settle_wal(disk, wal)
+            _make_wal_durable(disk, wal)
         return kind(disk.database(path), disk.database(path))
 
 
-def _settle_wal(disk: Disk, path: str) -> None:
-    """SQLite's own log, which has checksums: it may be torn, but has to be readable to its end."""
+def _make_wal_durable(disk: Disk, path: str) -> None:
+    """Make SQLite's write-ahead log durable. It has checksums, so it may be torn, but it must be
+    readable to its end.
+    """
     with closing(disk.open(path)) as file:
         is_long = file.size() > MAX_WAL_BYTES
     if is_long:
@@ -144,6 +147,9 @@ def _settle_wal(disk: Disk, path: str) -> None:
 
 
 def _has_voters(log: Journal, namespace: Namespace) -> bool:
-    """Whether a grid was ever made here (R1); the entry that says who votes is one of the first."""
+    """Return whether this head has ever belonged to a grid (R1).
+
+    The entry that configures the voters is among the first in the log.
+    """
     first = log.read(namespace.applied_index + 1, MAX_APPLIED)
     return bool(namespace.voters()) or any(one.entry.command.HasField("configure") for one in first)

@@ -1,11 +1,11 @@
-"""What `filegrid status` shows, as the leading head sees it."""
+"""Build the leader's report for `filegrid status` and the web page."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from filegrid.config.settings import Settings
-from filegrid.head.cluster.followers import OtherHeads
+from filegrid.head.cluster.followers import Followers
 from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.healing.healing import Healing
@@ -22,17 +22,19 @@ from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.runtime import Runtime
 
 WARN_DAYS = 30
-"""Before a certificate expires."""
+"""How many days before a certificate expires the status starts to warn."""
 
 _DAY_MS = 86_400_000
 
-RESTLESS_SECONDS = 600.0
+ELECTION_WINDOW_SECONDS = 600.0
 MAX_ELECTIONS = 5
-"""Within that time. An upgrade of three heads has two or three."""
+"""More elections than this within the window cause a warning. Upgrading three heads takes two or
+three.
+"""
 
 
 class StatusReport:
-    """Puts the state of the grid together from what its parts know; nothing is counted anew."""
+    """Assembles the grid's status from counters that other components maintain."""
 
     def __init__(
         self,
@@ -42,7 +44,7 @@ class StatusReport:
         name: str,
         epoch: int,
         namespace: View,
-        other_heads: OtherHeads,
+        other_heads: Followers,
         verdicts: HealthVerdicts,
         fleet: Fleet,
         reach: Reach,
@@ -123,22 +125,22 @@ class StatusReport:
         ]
 
     def _reason(self, server: Server) -> str:
-        """What is wrong with a server; empty where nothing is."""
+        """Return what is wrong with a server, or "" if it is healthy."""
         if self._roster.is_gone(server.name):
-            return ""  # nobody expects it back
+            return ""  # it is not expected to return
         if self._roster.state(server.name) is not State.LIVE:
             away = self._roster.silent_seconds(server.name)
-            link = "its link is lost, and " if server.link is None else ""
-            return f"{link}it was last heard of {away:.0f} s ago"
+            link = "connection lost, " if server.link is None else ""
+            return f"{link}last seen {away:.0f} s ago"
         wrong = [self._roster.suspicion(server.name)]
         if server.load.trouble:
-            wrong.append(f"it cannot be written to: {server.load.trouble}")
+            wrong.append(f"cannot accept writes: {server.load.trouble}")
         else:
             wrong += [f"disk {one.path}: {one.trouble}" for one in server.load.disks if one.trouble]
         return "; ".join(filter(None, wrong))
 
     def _chunks(self, total: int) -> wire.ChunkCounts:
-        # There may be millions of deficits, and going through them would cost the lease (R5).
+        # Iterating over millions of deficits would take long enough to lose the lease (R5).
         deficits = self._redundancy.deficits
         corrupt = [one for one in map(deficits.find, self._redundancy.condemned) if one]
         without_any = sum(count for left, count, _ in deficits.groups() if not left)
@@ -158,38 +160,40 @@ class StatusReport:
         )
 
     def _wall_ms(self, at: float) -> int:
-        """A moment of this head's clock, for people."""
+        """Convert a reading of this head's monotonic clock to Unix time in milliseconds."""
         ago_seconds = self._runtime.clock.seconds() - at
         return round((self._runtime.wall_seconds() - ago_seconds) * 1000)
 
-    # What all that means.
+    # The overall condition and its reasons.
 
     def _condition(self) -> tuple[str, list[str]]:
-        """Green only where that was checked: every server has reported to this leader, all that
-        they hold was compared with what files want, and nothing is in the way of the next fault."""
+        """Return the grid's condition and the reasons for it.
+
+        Green is verified, never assumed: every server has reported to this leader, every chunk has
+        the replicas that it requires, and the grid is ready for another failure.
+        """
         if not self._roster.complete:
-            return "unknown", ["not all chunk servers have reported to this leader yet"]
+            return "unknown", ["waiting for all chunk servers to report to the leader"]
         because = [
-            *self._shortages(),
-            *self._together(),
-            *self._absent(),
+            *self._under_replicated(),
+            *self._in_one_rack(),
+            *self._unhealthy_nodes(),
             *self._other_heads.missing(),
-            *self._apart(),
+            *self._partitions(),
             *self._full(),
         ]
         because = because or [*self._too_few_servers()]  # the reasons above are more specific
         if any(left == 0 for left, _, _ in self._redundancy.deficits.groups()):
             return "red", because
         if not because and not self._redundancy.settled:
-            return "unknown", ["not all chunks were looked at yet"]
+            return "unknown", ["the leader is still checking the replicas of all chunks"]
         return "yellow" if because else "green", because
 
     def _takes_writes(self) -> bool:
-        """Whether a new file would get its name, and each of its chunks as many replicas as it
-        needs."""
-        taking = [*self._capacity.candidates(), *self._capacity.candidates(suspect=True)]
-        roomy = sum(one.has_room(self._grid.chunk_bytes) for one in taking)
-        return roomy >= self._min_replicas and not self._other_heads.lack_room
+        """Return whether a new file could be created and its chunks reach a write quorum."""
+        writable = [*self._capacity.candidates(), *self._capacity.candidates(suspect=True)]
+        with_space = sum(one.has_room(self._grid.chunk_bytes) for one in writable)
+        return with_space >= self._min_replicas and not self._other_heads.lack_room
 
     def _too_few_servers(self) -> Iterator[str]:
         count = len(self._capacity.candidates())
@@ -201,39 +205,47 @@ class StatusReport:
 
     def _full(self) -> Iterator[str]:
         if self._other_heads.lack_room:
-            yield "the disks of the heads are nearly full (df, df -i): free or add space there"
+            yield (
+                "the heads' disks are nearly full: check them with df and df -i, then free or "
+                "add space"
+            )
         if self._capacity.is_full(self._grid.chunk_bytes, self._min_replicas):
             yield (
-                f"fewer than {self._min_replicas} chunk servers have room for a chunk: add some, or"
-                f" remove files; {self._healing.collector.outlook()}"
+                f"too few chunk servers have free space ({self._min_replicas} required): add "
+                f"servers or remove files; {self._healing.collector.outlook()}"
             )
 
-    def _shortages(self) -> Iterator[str]:
+    def _under_replicated(self) -> Iterator[str]:
         for left, count, since in self._redundancy.deficits.groups():
             seconds = self._runtime.clock.seconds() - since
             replicas = {0: "no good replica", 1: "one replica"}.get(left, f"{left} replicas")
             yield f"{count} chunks have {replicas} for {seconds:.0f} s: {self._recorder.cause()}"
 
-    def _together(self) -> Iterator[str]:
+    def _in_one_rack(self) -> Iterator[str]:
         for _, count, since in self._redundancy.together.groups():
             seconds = self._runtime.clock.seconds() - since
-            yield f"{count} chunks have all their replicas in one rack for {seconds:.0f} s"
+            yield (
+                f"{plural(count, 'chunk has', 'chunks have')} had all replicas in one rack for "
+                f"{seconds:.0f} s"
+            )
 
-    def _absent(self) -> Iterator[str]:
+    def _unhealthy_nodes(self) -> Iterator[str]:
         for server in self._servers():
             if server.state not in (State.LIVE.value, "drained", "draining") or server.reason:
-                yield f"{server.name} is {server.state}: {server.reason or 'no reason is known'}"
+                yield f"{server.name} is {server.state} ({server.reason or 'reason unknown'})"
         roles = {head.name: head.role for head in self._other_heads.status()}
         roles.update((member.name, member.role) for member in self._verdicts.members())
         lacking = self._other_heads.lacking()
-        yield from (f"{name} is not ready to lead: {what}" for name, what in lacking.items())
+        yield from (
+            f"{name} is not ready to become the leader: {what}" for name, what in lacking.items()
+        )
         yield from (
             f"{name} is down"
             for name, role in roles.items()
             if role == "down" and name not in lacking
         )
 
-    def _apart(self) -> Iterator[str]:
+    def _partitions(self) -> Iterator[str]:
         for server in sorted(self._roster, key=lambda one: one.name):
             if others := self._reach.not_reached(server.name):
                 why = next(iter(others.values()))
@@ -242,59 +254,68 @@ class StatusReport:
     def _warnings(self) -> list[str]:
         warnings = []
         if refused := self._roster.refused:
-            warnings.append(f"{len(refused)} chunk servers do not join, as {min(refused.values())}")
-        if not self._roster.complete:
-            warnings.append("not all chunk servers have reported yet: the counts are not final")
-        taking = len(self._capacity.candidates())
-        if taking < self._min_replicas:
             warnings.append(
-                f"chunk servers that take chunks: {taking}, and writes need {self._min_replicas}"
+                f"{plural(len(refused), 'chunk server')} could not join: {min(refused.values())}"
             )
-        elif taking < self._scheme.replicas:
+        if not self._roster.complete:
+            warnings.append("the counts are incomplete until all chunk servers have reported")
+        writable = len(self._capacity.candidates())
+        if writable < self._min_replicas:
             warnings.append(
-                f"chunk servers that take chunks: {taking}, so new files get {taking} replicas, not"
-                f" {self._scheme.replicas}, until there are more"
+                f"too few chunk servers accept writes ({writable} available, "
+                f"{self._min_replicas} required)"
+            )
+        elif writable < self._scheme.replicas:
+            warnings.append(
+                f"only {plural(writable, 'chunk server accepts', 'chunk servers accept')} "
+                f"writes, so new files get {writable} of {self._scheme.replicas} replicas "
+                "until more are available"
             )
         warnings += self._other_heads.warnings()
         now = self._runtime.wall_seconds()
-        latest = [at for _, at in self._namespace.elections() if abs(now - at) < RESTLESS_SECONDS]
+        latest = [
+            at for _, at in self._namespace.elections() if abs(now - at) < ELECTION_WINDOW_SECONDS
+        ]
         if len(latest) > MAX_ELECTIONS:
             warnings.append(
-                f"a leader was elected {len(latest)} times within {RESTLESS_SECONDS / 60:.0f}"
-                " minutes: heads are cut off, or get no processor or disk for a second; give them"
-                " more of these, or a longer election.lease_seconds (docs/operating.md)"
+                f"there were {len(latest)} leader elections in the last "
+                f"{ELECTION_WINDOW_SECONDS / 60:.0f} minutes, so heads are probably losing "
+                "their network or stalling on CPU or disk; fix that, or raise "
+                "election.lease_seconds (docs/operating.md)"
             )
         if self._scheduled_backups.failure:
             warnings.append(
-                f"no backup could be kept in the grid: {self._scheduled_backups.failure}"
+                f"the scheduled metadata backup failed: {self._scheduled_backups.failure}"
             )
         if unknown := len(self._redundancy.unknown):
             warnings.append(
-                f"{unknown} chunks of before the restore are kept that no file names: of files that"
-                " are younger than the backup, too. 'filegrid rebuild' finds these;"
-                " 'filegrid discard-unknown' lets all go for good"
+                f"keeping {plural(unknown, 'unreferenced chunk')} from before the restore, which "
+                "may belong to files newer than the backup; run 'filegrid rebuild' to "
+                "recover those files, or 'filegrid discard-unknown' to delete the chunks "
+                "permanently"
             )
         if held_back := self._healing.collector.held_back:
             warnings.append(
-                f"{held_back} chunks that no file names are kept, as they are many"
-                " at once; 'filegrid discard-unknown' lets them go for good"
+                f"garbage collection is holding back {plural(held_back, 'unreferenced chunk')} "
+                "because unusually many appeared at once; run 'filegrid discard-unknown' to "
+                "delete them permanently"
             )
         warnings += [
-            f"{server.name} was stopped in good order: what it holds is made anew in"
-            f" {self._roster.away_seconds(server.name):.0f} s, unless it returns"
+            f"{server.name} was stopped cleanly; its chunks will be re-replicated in "
+            f"{self._roster.away_seconds(server.name):.0f} s unless it returns"
             for server in self._roster
             if self._roster.away_seconds(server.name)
             and self._registry.standing(server.name) is not Standing.DRAINED
         ]
         warnings += [
-            f"{server.name} cannot be written to: {server.load.trouble}"
+            f"{server.name} cannot accept writes: {server.load.trouble}"
             for server in self._roster
             if server.load.trouble
         ]
         if not self._namespace.is_open:
             warnings += [
-                f"{server.name} gives chunks to everybody, whatever was granted: install release"
-                f" {RELEASES[Level.RIGHTS]} or a later one there"
+                f"{server.name} does not enforce grants and serves chunks to any client; upgrade "
+                f"it to release {RELEASES[Level.RIGHTS]} or later"
                 for server in self._roster
                 if server.link is not None and not server.load.checks_tickets
             ]
@@ -306,7 +327,8 @@ class StatusReport:
             days = (expires_ms - now_ms) / _DAY_MS
             if expires_ms and days < WARN_DAYS:
                 warnings.append(
-                    f"the certificate of {name} expires in {max(0, int(days))} days;"
-                    " renew it where the grid's authority is: 'filegrid ca renew FILE'"
+                    f"the certificate of {name} expires in {plural(max(0, int(days)), 'day')}; "
+                    "run 'filegrid ca renew FILE' on the machine that holds the grid's "
+                    "certificate authority"
                 )
         return warnings

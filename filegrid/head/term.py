@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from filegrid.head.cluster.followers import OtherHeads
+from filegrid.head.cluster.followers import Followers
 from filegrid.head.context import HeadContext
 from filegrid.head.log.commit_pipeline import Ledger
 from filegrid.head.log.replication import Shipping
@@ -44,7 +44,7 @@ class Term:
             install=head.install,
             rollback=head.rollback,
         )
-        self.other_heads = OtherHeads(
+        self.other_heads = Followers(
             head.runtime,
             head.namespace,
             head.fleet.roster,

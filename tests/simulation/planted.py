@@ -38,7 +38,7 @@ from filegrid.election.table import DEFERRING
 from filegrid.errors import DiskFailed, OutdatedDisk
 from filegrid.hashing import BlockVerifier
 from filegrid.head import startup
-from filegrid.head.cluster.followers import OtherHeads
+from filegrid.head.cluster.followers import Followers
 from filegrid.head.healing.garbage_collector import Collector
 from filegrid.head.healing.pruner import Pruning
 from filegrid.head.log import commit_pipeline as ledger
@@ -53,7 +53,7 @@ from filegrid.head.log.upgrade import Upgrade
 from filegrid.head.recovery import survivor
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.connectivity import Hearing
+from filegrid.head.servers.connectivity import ConnectivityMonitor
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.rack_spread import Spread
 from filegrid.head.servers.roster import Roster
@@ -193,12 +193,12 @@ def _barrier_not_waited_for(patch: Patch) -> None:
 
 def _voters_changed_at_once(patch: Patch) -> None:
     """The next change of the voters is begun before the one before is committed."""
-    real = OtherHeads.configure
+    real = Followers.configure
 
-    async def configure(heads: OtherHeads, voters: set[Member]) -> None:
+    async def configure(heads: Followers, voters: set[Member]) -> None:
         Deferred.fromCoroutine(real(heads, voters)).addErrback(lambda _: None)
 
-    patch(OtherHeads, "configure", configure)
+    patch(Followers, "configure", configure)
     patch(HeadLog, "configuration_index", property(lambda log: 0))
 
 
@@ -244,7 +244,7 @@ def _unasked_votes(patch: Patch) -> None:
 
 def _deaf_heads_lead(patch: Patch) -> None:
     """A leader goes on whether it hears the chunk servers or not."""
-    patch(Hearing, "housekeep", lambda _: None)
+    patch(ConnectivityMonitor, "housekeep", lambda _: None)
 
 
 def _deferred_for_good(patch: Patch) -> None:

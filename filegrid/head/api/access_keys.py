@@ -1,4 +1,4 @@
-"""For whom gateways act, and what they are told so that they can check what a key has signed."""
+"""Resolve the user that a gateway acts for, and give gateways the keys to verify S3 signatures."""
 
 from __future__ import annotations
 
@@ -20,46 +20,47 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.runtime import Runtime
 
-OWN_REQUESTS = frozenset(
+GATEWAY_OWN_REQUESTS = frozenset(
     {
         *("open_session", "keep_session", "close_session", "renew"),
         *("get_status", "get_events", "complain", "get_signing_key"),
     }
 )
-"""What a gateway asks for itself; nothing of it touches files."""
+"""The requests that a gateway may make on its own behalf. None of them touches files."""
 
 FIRST_DAY, LAST_DAY = timedelta(days=-8), timedelta(days=1)
-"""For which days a signing key is told, from today: links are signed for 7 days at most, and clocks
-may be wrong. Who breaks into a gateway gets no more than this."""
+"""The range of dates, relative to today, for which signing keys are issued. Presigned URLs last at
+most 7 days, and clocks may be wrong. This limits what a compromised gateway can obtain.
+"""
 
-MAX_NOTED = 1000
-"""Keys in one entry of the log; more wait for the next."""
+MAX_KEYS_PER_ENTRY = 1000
+"""The maximum number of used keys recorded in one log entry. Others wait for a later entry."""
 
 _log = Logger()
 
 
-def acting(
+def resolve_acting_user(
     request: str,
     caller: Caller,
     view: View,
     revocations: Revocations,
     log_time_ms: Callable[[], int],
 ) -> Caller:
-    """The same, and for whom it asks.
+    """Return `caller` with the name of the user that it acts for, if it is a gateway.
 
-    :param request: its field in ``Call``.
-    :param log_time_ms: now; links end by it.
-    :raises NotPermitted: where a gateway has nobody to act for, or anybody else names somebody.
+    :param request: the name of the request's field in ``Call``.
+    :param log_time_ms: returns the current log time, by which share links expire.
+    :raises NotPermitted: if a gateway names no user, or a caller that is not a gateway names one.
     """
     access_key = caller.call.acting_for
     if caller.peer.role is not Role.GATEWAY:
         if access_key:
-            raise NotPermitted("only a gateway acts for others", caller.peer.name)
+            raise NotPermitted("only a gateway may act on behalf of another user", caller.peer.name)
         return caller
     if not access_key:
-        if request in OWN_REQUESTS:
+        if request in GATEWAY_OWN_REQUESTS:
             return caller
-        raise NotPermitted("a gateway touches files only for others", caller.peer.name)
+        raise NotPermitted("a gateway may access files only on behalf of a user", caller.peer.name)
     if (holder := holder_of(access_key, caller.peer.grid_id)) is not None:
         revocations.check(holder)
         return caller._replace(acting_for=holder.name)
@@ -71,11 +72,8 @@ def acting(
     return caller._replace(acting_for=found.name)
 
 
-class KeyUse(Worker):
-    """One leader's: tells gateways what they need, and notes which keys are used.
-
-    :param propose: commits a command.
-    """
+class AccessKeyUsage(Worker):
+    """Issues signing keys to gateways, and records when each access key was last used."""
 
     def __init__(
         self,
@@ -87,54 +85,57 @@ class KeyUse(Worker):
         self._runtime = runtime
         self._view = view
         self._propose = propose
-        self._used: dict[str, None] = {}  # in order: every run is alike
-        self._tasks = Tasks("noting which keys are used")
+        self._used: dict[str, None] = {}  # an ordered set, to keep runs deterministic
+        self._tasks = Tasks("recording access key usage")
 
     @answers(GATEWAYS, wire.GetSigningKey)
     async def _get_signing_key(
         self, caller: Caller, request: wire.GetSigningKey
     ) -> wire.SigningKey:
-        self._need_near(request.date)
+        self._check_date(request.date)
         found = self._view.key(request.access_key)
         secret_key = self._view.secret_of(request.access_key)
         if found is None:
             raise _no_key(request.access_key)
         if secret_key is None:
             raise NotPermitted(
-                "its secret is not known since the grid was restored",
+                "the secret of this access key was lost when the grid was restored",
                 found.name,
-                advice=f"ask an operator for another: filegrid key renew {found.name}",
+                advice=f"ask an operator to run 'filegrid key renew {found.name}'",
             )
-        # Noted to the hour: that is one entry of the log, however often it is used.
-        if found.used_ms < hour_of(self._wall_ms()) and len(self._used) < MAX_NOTED:
+        # Usage is recorded by the hour, so a busy key costs one log entry per hour.
+        if found.used_ms < hour_of(self._wall_ms()) and len(self._used) < MAX_KEYS_PER_ENTRY:
             self._used[request.access_key] = None
         derived = signing_key(secret_key, request.date, request.region, request.service)
         return wire.SigningKey(name=found.name, signing_key=derived)
 
     def housekeep(self) -> None:
-        """Note what was used, where there is something to note."""
+        """Log the keys that were used since the last entry, if any."""
         if self._used and not len(self._tasks):
-            self._tasks.begin(self._note())
+            self._tasks.begin(self._record_usage())
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    async def _note(self) -> None:
+    async def _record_usage(self) -> None:
         used, self._used = self._used, {}
         try:
             await self._propose(journal.Command(note_keys=wire.NoteKeys(access_keys=used)))
-        except GridError as error:  # they are used again, or it does not matter
-            _log.info("which keys were used is not noted: {error}", error=error)
+        except GridError as error:  # harmless: the next use is recorded
+            _log.info("could not record access key usage: {error}", error=error)
 
-    def _need_near(self, day: str) -> None:
+    def _check_date(self, day: str) -> None:
         today = datetime.fromtimestamp(self._runtime.wall_seconds(), timezone.utc).date()
         try:
             away = date(int(day[:4]), int(day[4:6]), int(day[6:])) - today
         except ValueError:
-            raise InvalidRequest("not a day like 20261231", repr(day[:20])) from None
+            raise InvalidRequest(
+                "the signing date must have the form YYYYMMDD", repr(day[:20])
+            ) from None
         if not FIRST_DAY <= away <= LAST_DAY:
             raise NotPermitted(
-                f"signed on {day}, and it is {today:%Y%m%d}", advice="compare the clocks"
+                f"the request was signed on {day}, but today is {today:%Y%m%d}",
+                advice="check the clocks of the client and the heads",
             )
 
     def _wall_ms(self) -> int:
@@ -143,5 +144,7 @@ class KeyUse(Worker):
 
 def _no_key(access_key: str) -> NotPermitted:
     return NotPermitted(
-        "there is no such access key, or no more", access_key[:64], advice="ask an operator"
+        "the access key does not exist or was removed",
+        access_key[:64],
+        advice="ask an operator for a new key",
     )

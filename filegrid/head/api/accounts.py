@@ -1,4 +1,4 @@
-"""What operators ask of the leading head about who may speak to the grid."""
+"""Operator requests that revoke certificates and manage access keys."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.frame_pb2 import Done
 
 
-class Access:
-    """The requests.
+class AccountHandlers:
+    """Handles revocation and access key requests.
 
-    :param propose: commits a command, applies it, and gives its outcome.
+    :param propose: commits and applies a command, and returns its outcome.
     """
 
     def __init__(
@@ -34,11 +34,13 @@ class Access:
 
     @answers(OPERATORS, wire.Revoke)
     async def _revoke(self, caller: Caller, request: wire.Revoke) -> wire.Revoked:
-        """Answered once this head has cut off who is revoked; the others follow."""
+        """Revoke a name's certificates. This head enforces it before replying, others soon
+        after.
+        """
         newest = self._revocations.newest(request.name)
         change = wire.Revoke(
             name=request.name,
-            # The clock that issued it may be ahead of ours.
+            # The issuer's clock may be ahead of ours.
             until=max(request.until, newest or 0),
             lose_server=request.lose_server,
             asked_from=caller.peer.valid_from,

@@ -1,12 +1,12 @@
-"""Where the chunks of uploads go."""
+"""Allocate chunk servers for the chunks of an upload."""
 
 from __future__ import annotations
 
 from filegrid.auth.tickets import session_part
 from filegrid.config.settings import Grid
 from filegrid.errors import GridError, NoSpace, Unavailable
-from filegrid.head.api.caller import asker_of, need_session
-from filegrid.head.api.tickets import Tickets
+from filegrid.head.api.caller import asker_of, require_session
+from filegrid.head.api.tickets import TicketIssuer
 from filegrid.head.healing.garbage_collector import Collector
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.placement import along, place
@@ -19,11 +19,11 @@ from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.runtime import Runtime
 
 MAX_ALLOCATED = 64
-"""Chunks placed in one call: what is placed much ahead is placed on old news."""
+"""The maximum number of chunks placed per call. Placing far ahead would rely on stale load data."""
 
 
-class Placing:
-    """Chooses chunk servers for clients, for a leader."""
+class AllocationHandlers:
+    """Handles clients' requests for chunk placement."""
 
     def __init__(
         self,
@@ -34,7 +34,7 @@ class Placing:
         fleet: Fleet,
         reach: Reach,
         collector: Collector,
-        tickets: Tickets,
+        tickets: TicketIssuer,
     ) -> None:
         self._runtime = runtime
         self._settings = settings
@@ -47,8 +47,8 @@ class Placing:
 
     @answers(CLIENTS, head_pb2.Allocate)
     async def _allocate(self, caller: Caller, request: head_pb2.Allocate) -> head_pb2.Allocation:
-        """Choose servers for chunks that are about to be written; nothing of it is logged."""
-        need_session(self._view, caller, request.session)
+        """Choose servers for chunks that are about to be written. The choice is not logged."""
+        require_session(self._view, caller, request.session)
         self._view.seen_by(asker_of(caller)).need(Right.ADD, request.path or "/")
         policy = self._view.policy_of(request.path or "/")
         scheme = decode_scheme(
@@ -74,7 +74,7 @@ class Placing:
                 exclude=exclude,
             )
             chosen = along(chosen, request.rack, self._roster.racks())
-            # One that is suspect is better than none, and the last of the pipeline.
+            # Suspect servers are a last resort, and go at the end of the pipeline.
             chosen += place(
                 suspects,
                 scheme.replicas - len(chosen),
@@ -100,16 +100,18 @@ class Placing:
         both = self._capacity.candidates() + self._capacity.candidates(suspect=True)
         usable = [one for one in both if one.name not in request.exclude]
         if len(usable) < needed:
-            what = f"chunk servers that can take a chunk: {len(usable)}, and {needed} are needed"
+            what = (
+                f"too few chunk servers accept writes ({len(usable)} available, {needed} required)"
+            )
             for server in self._roster:
                 if server.load.trouble:
-                    what = f"{what}; {server.name} cannot be written to: {server.load.trouble}"
+                    what = f"{what}; {server.name} cannot accept writes: {server.load.trouble}"
                     break
             return Unavailable(what, advice="start more chunk servers, or see 'filegrid status'")
-        roomy = sum(one.has_room(request.bytes) for one in usable)
+        with_space = sum(one.has_room(request.bytes) for one in usable)
         return NoSpace(
-            f"{roomy} chunk servers have room for a chunk of {request.bytes} bytes, {needed} are"
-            " needed",
-            advice="add chunk servers or disks, or remove files with 'filegrid rm --now':"
-            f" {self._collector.outlook()}",
+            f"too few chunk servers have {request.bytes} bytes of free space ({with_space} "
+            f"available, {needed} required)",
+            advice="add chunk servers or disks, or remove files with 'filegrid rm --now'; "
+            f"{self._collector.outlook()}",
         )

@@ -1,4 +1,4 @@
-"""Who asks, and in which session."""
+"""Identify the caller of a request and check its session."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from filegrid.protocol.wire import journal_pb2 as journal
 
 
 def asker_of(caller: Caller) -> journal.Asker:
-    """Who wants it, as the log has it."""
+    """Return the caller's identity in the form that log entries record."""
     return journal.Asker(
         name=caller.acting_for or caller.peer.name,
         host=caller.link.peer_host,
@@ -18,14 +18,14 @@ def asker_of(caller: Caller) -> journal.Asker:
     )
 
 
-def whereabouts(caller: Caller) -> str:
-    """Many may use one certificate, on machines of their own."""
+def describe_caller(caller: Caller) -> str:
+    """Return the caller's name and host. Several machines may share one certificate."""
     host = caller.link.peer_host
     return f"{caller.peer.name} at {host}" if host else caller.peer.name
 
 
-def need_session(view: View, caller: Caller, session_id: int) -> None:
-    """:raises InvalidRequest: where it is not an open session of who asks."""
+def require_session(view: View, caller: Caller, session_id: int) -> None:
+    """Raise InvalidRequest unless `session_id` is an open session that belongs to the caller."""
     session = view.session(SessionId(session_id))
     if session is None or session.client != caller.peer.name:
-        raise InvalidRequest("the session is not open", advice="open a new one and begin again")
+        raise InvalidRequest("the session is not open", advice="open a new session and start again")

@@ -1,4 +1,4 @@
-"""How machines and people come to certificates: the heads sign them, with a delegated authority."""
+"""Issue and renew certificates for nodes and users, signed by the heads' delegated authority."""
 
 from __future__ import annotations
 
@@ -34,16 +34,18 @@ from filegrid.runtime import Runtime
 
 CERTIFICATE_DAYS = 365
 
-MAX_INVITED = timedelta(days=30)
-"""Whoever finds an invitation may use it: it is no key to keep."""
+MAX_INVITATION_LIFETIME = timedelta(days=30)
+"""The longest lifetime of an invitation. It is a bearer token, so it must not last indefinitely."""
 
-_BY_HAND = "renew it where the grid's authority is: filegrid ca renew FILE"
+_RENEW_MANUALLY = (
+    "run 'filegrid ca renew FILE' on the machine that holds the grid's certificate authority"
+)
 
 
-class Joining:
-    """The requests, all for the leader.
+class EnrollmentHandlers:
+    """Handles invitation, enrollment and renewal requests on the leader.
 
-    :param heads: the addresses of all heads.
+    :param heads: returns the addresses of all heads.
     """
 
     def __init__(
@@ -65,25 +67,28 @@ class Joining:
 
     @answers(OPERATORS, wire.Delegate)
     async def _take_delegate(self, caller: Caller, request: wire.Delegate) -> frame_pb2.Done:
-        delegate = Delegate.from_wire(request)  # or nobody could join any more
+        delegate = Delegate.from_wire(request)  # an invalid one would break all enrollment
         if grid_of(delegate.authority) != self._grid_id:
             raise WrongGrid(
-                f"this is the authority of grid {grid_of(delegate.authority)}",
-                advice="name the folder of this grid's with --home",
+                "this certificate authority belongs to another grid "
+                f"({grid_of(delegate.authority)})",
+                advice="use --home to name the folder that holds this grid's authority",
             )
         await self._change(caller, journal.Command(delegate=request))
         return frame_pb2.Done()
 
     @answers(OPERATORS, wire.Invite)
     async def _invite(self, caller: Caller, request: wire.Invite) -> wire.Invited:
-        """It may be repeated: an invitation is known by its key."""
+        """Create an invitation. This is idempotent, because its public key identifies it."""
         if request.role not in {role.value for role in HOLDERS}:
-            raise InvalidRequest("there is no such role", request.role)
+            raise InvalidRequest("unknown role", request.role)
         if not re.fullmatch(NAME_PATTERN, request.name):
-            raise InvalidRequest(f"a node or user has {NAME_ALLOWED}", request.name)
+            raise InvalidRequest(f"a node or user must have {NAME_ALLOWED}", request.name)
         lasts = timedelta(milliseconds=min(request.lasts_ms, 2**40))
-        if not timedelta(seconds=1) <= lasts <= MAX_INVITED:
-            raise InvalidRequest(f"an invitation lasts up to {MAX_INVITED.days} days")
+        if not timedelta(seconds=1) <= lasts <= MAX_INVITATION_LIFETIME:
+            raise InvalidRequest(
+                f"an invitation must last between 1 second and {MAX_INVITATION_LIFETIME.days} days"
+            )
         public, now = from_point(request.public_key), self._now()
         delegate = find_delegate(self._namespace)
         if delegate is None or now >= delegate.certificate.not_valid_after_utc:
@@ -106,21 +111,21 @@ class Joining:
 
     @answers(frozenset({Role.INVITED}), wire.Enroll)
     async def _enroll(self, caller: Caller, request: wire.Enroll) -> wire.Enrolled:
-        """Once for each invitation; the same machine may ask again."""
+        """Redeem an invitation. Only one machine can do so, but that machine may retry."""
         public, invitation = from_point(request.public_key), bytes.fromhex(caller.peer.name)
         welcome = wire.Welcome(invitation=invitation, public_key=request.public_key)
         if (expected := self._namespace.expected(invitation)) is not None:
             welcome.role, welcome.name = expected.role, expected.name
         await self._change(caller, journal.Command(join=welcome))
-        expected = self._need_expected(invitation)
+        expected = self._require_invitation(invitation)
         if expected.role == Role.HEAD:
             await self._add_head(expected.name, request.address)
-            expected = self._need_expected(invitation)  # nobody has revoked it meanwhile
+            expected = self._require_invitation(invitation)  # it may have been revoked meanwhile
         identity = Identity(self._grid_id, Role(expected.role), expected.name)
         life = timedelta(days=CERTIFICATE_DAYS)
         delegate = find_delegate(self._namespace)
-        assert delegate is not None  # without one there are no invitations
-        # Programs that call a gateway look whether its certificate names the host.
+        assert delegate is not None  # invitations require a delegate
+        # HTTPS clients check that a gateway's certificate names its host.
         hosts = [Address.parse(request.address).host] if identity.role is Role.GATEWAY else []
         return wire.Enrolled(
             role=expected.role,
@@ -133,14 +138,14 @@ class Joining:
             wall_ms=round(self._runtime.wall_seconds() * 1000),
         )
 
-    def _need_expected(self, invitation: bytes) -> Expected:
+    def _require_invitation(self, invitation: bytes) -> Expected:
         expected = self._namespace.expected(invitation)
         if expected is None:
             raise unknown()
         return expected
 
     async def _add_head(self, name: str, address: str) -> None:
-        """Whoever invited it has said that it is to have a vote."""
+        """Add the head to the grid. Inviting a head implies that it should become a voter."""
         head = values_pb2.AddHead(name=name, address=str(Address.parse(address)))
         await self._commit(journal.Command(add_head=head))
 
@@ -149,29 +154,37 @@ class Joining:
         return self.renew(caller.peer, request)
 
     def renew(self, holder: Identity, request: wire.Renew) -> wire.Renewed:
-        """A certificate for the same holder and hosts, for as long as the old one was.
+        """Issue a certificate with the same holder, hosts and lifetime as the old one.
 
-        Only the leader knows of every revocation: another head might sign once more for somebody
-        who is being cut off.
+        Only the leader knows of every revocation. Another head might renew a certificate that is
+        being revoked.
 
-        :raises NotPermitted: where the old one is not the holder's, or is not to be renewed so.
+        :raises NotPermitted: if the old certificate is not the holder's, or cannot be renewed
+            automatically.
         """
         delegate = find_delegate(self._namespace)
         if delegate is None:
-            raise NotPermitted("the heads of this grid sign no certificates", advice=_BY_HAND)
+            raise NotPermitted(
+                "the heads of this grid are not authorized to sign certificates",
+                advice=_RENEW_MANUALLY,
+            )
         try:
             old = [x509.load_der_x509_certificate(one) for one in request.certificates]
         except ValueError:
             old = []
         if not old or not is_chain(old, delegate.authority) or identity_of(old[0]) != holder:
-            raise NotPermitted("not a certificate of who asks", str(holder))
+            raise NotPermitted(
+                "the certificate to renew does not belong to the caller", str(holder)
+            )
         self._runtime.revocations.check(identity_of(old[0]))
         first, last = old[0].not_valid_before_utc, old[0].not_valid_after_utc
         if self._now() >= last:
-            raise NotPermitted("the certificate has ended", str(holder), advice=_BY_HAND)
+            raise NotPermitted("the certificate has expired", str(holder), advice=_RENEW_MANUALLY)
         if len(old) == 1 and holder.role in USERS:
             raise NotPermitted(
-                "how long this certificate is good was said by hand", str(holder), advice=_BY_HAND
+                "a user certificate that was issued manually cannot be renewed automatically",
+                str(holder),
+                advice=_RENEW_MANUALLY,
             )
         public, life = from_point(request.public_key), last - first - SKEW
         return wire.Renewed(
@@ -186,12 +199,15 @@ class Joining:
         life: timedelta,
         hosts: Iterable[str] = (),
     ) -> list[bytes]:
-        """Valid from after what was revoked, also where this clock is behind others."""
+        """Sign a certificate that starts after the holder's last revocation, even if this head's
+        clock is behind.
+        """
         revoked = {one.name: one.until for one in self._namespace.revocations()}
         after_those = datetime.fromtimestamp(revoked.get(holder.name, 0) + 1, timezone.utc) + SKEW
         now = max(self._now(), after_those)
         made = delegate.certify(holder, public, now=now, last=now + life, hosts=hosts)
-        # Who revokes it next does so also where it was never used, and his clock is behind.
+        # Register the certificate, so that the next revocation covers it even if it was never used
+        # and the operator's clock is behind.
         self._runtime.revocations.check(identity_of(made[0]))
         return [one.public_bytes(Encoding.DER) for one in made]
 
@@ -210,6 +226,6 @@ class Joining:
 
 
 def find_delegate(namespace: View) -> Delegate | None:
-    """By which authority heads sign; None where they may not."""
+    """Return the delegated authority with which heads sign, or None if there is none."""
     found = namespace.delegate()
     return None if found is None else Delegate.from_wire(found)

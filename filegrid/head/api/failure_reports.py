@@ -1,30 +1,30 @@
-"""What clients say of chunk servers that did not serve them."""
+"""Handle clients' reports of chunk servers that failed a request."""
 
 from __future__ import annotations
 
 from twisted.logger import Logger
 
 from filegrid.errors import Busy
-from filegrid.head.api.caller import whereabouts
+from filegrid.head.api.caller import describe_caller
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reachability import Reach
 from filegrid.model import CLIENTS, ChunkId
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import chunk_pb2, frame_pb2, head_pb2
 
-MAX_COMPLAINTS = 64
-"""Being looked into at once; clients repeat those that are turned away."""
+MAX_REPORTS = 64
+"""The maximum number of reports investigated at once. Clients resend rejected reports."""
 
 MAX_REASON = 200
-"""Characters of a complaint that are told on: the rest is in the client's own log."""
+"""A report's reason is truncated to this many characters. The client's log has the full text."""
 
 VERIFY_SECONDS = 60.0
 
 _log = Logger()
 
 
-class Complaints:
-    """Looks into them, for a leader."""
+class FailureReportHandlers:
+    """Investigates failure reports on the leader."""
 
     def __init__(self, fleet: Fleet, reach: Reach) -> None:
         self._roster = fleet.roster
@@ -35,25 +35,28 @@ class Complaints:
 
     @answers(CLIENTS, head_pb2.Complain)
     async def _complain(self, caller: Caller, request: head_pb2.Complain) -> frame_pb2.Done:
-        """A reader got wrong bytes, or none: have the server look at its replica itself.
+        """Check that the reported server is reachable (see reachability.py).
 
-        Whatever the complaint, it is looked into (see reach.py).
+        If the client reports corrupt data, also ask the server to verify its replica.
         """
         reason = request.reason[:MAX_REASON]
-        self._reach.heard(request.server, whereabouts(caller), reason, via=request.via)
+        self._reach.heard(request.server, describe_caller(caller), reason, via=request.via)
         if request.kind != head_pb2.Complain.KIND_DAMAGED:
             return frame_pb2.Done()
         chunk_id, name = ChunkId(request.chunk_id), request.server
         is_known = name in self._locations.reporters(chunk_id)
         if not is_known or (chunk_id, name) in self._running:
             return frame_pb2.Done()
-        if len(self._running) >= MAX_COMPLAINTS:
-            raise Busy(f"{MAX_COMPLAINTS} complaints are being looked into", retry_after_seconds=1)
+        if len(self._running) >= MAX_REPORTS:
+            raise Busy(
+                f"the leader is already investigating {MAX_REPORTS} failure reports",
+                retry_after_seconds=1,
+            )
         server = self._roster[name]
         if server.link is None:
             return frame_pb2.Done()
         _log.warn(
-            "{client} complains of {chunk} on {server}: {reason}",
+            "{client} reported a bad replica of chunk {chunk} on {server}: {reason}",
             client=caller.peer,
             chunk=chunk_id.hex(),
             server=name,

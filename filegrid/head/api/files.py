@@ -1,4 +1,4 @@
-"""What clients ask a head: names, uploads, manifests, and the state of the grid."""
+"""Handle clients' requests for sessions, namespace changes, listings and the grid's status."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from google.protobuf.message import Message
 
 from filegrid.config.settings import Grid
 from filegrid.errors import Busy, GridError, InvalidRequest, from_fault, to_fault
-from filegrid.head.api.caller import asker_of, need_session
-from filegrid.head.api.frame_limit import cut
+from filegrid.head.api.caller import asker_of, require_session
+from filegrid.head.api.frame_limit import truncate_to_frame
 from filegrid.head.api.manifests import MAX_PLACED, Manifests
 from filegrid.head.healing.garbage_collector import Collector
 from filegrid.head.inline.flusher import Settling
@@ -29,27 +29,31 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.runtime import Runtime
 
 MAX_LISTED = 1000
-"""Nodes in one page of a listing; with names of 255 bytes below the limit of a frame."""
+"""The maximum number of nodes per listing page. With 255-byte names, a page still fits in a
+frame.
+"""
 
 MAX_CHANGES = 64
-"""In one call: a quarter of a group of the log."""
+"""The maximum number of changes per call: a quarter of one group commit."""
 
 MAX_STATS = 256
-"""Looked at in one call, a few milliseconds of this head's time."""
+"""The maximum number of paths per stat call, which takes the head a few milliseconds."""
 
 MAX_LISTED_WITH_CHUNKS = 100
-"""Likewise, each with its chunk's replicas: some milliseconds of this head's time."""
+"""The maximum number of nodes per listing page that includes replica locations, which takes the
+head several milliseconds.
+"""
 
 _WITH_ATTRIBUTES = (values_pb2.Publish, values_pb2.MakeFolder)
-"""Changes that are made without them, rather than refused, while a head does not know them."""
+"""Changes that drop their attributes, instead of failing, until every head supports attributes."""
 
 
-class Verbs:
-    """The requests of clients.
+class FileHandlers:
+    """Handles clients' file and session requests.
 
-    :param propose: commits commands, applies them, and gives the outcome of each.
-    :param status: the state of the grid as a whole.
-    :param level: of the log.
+    :param propose: commits and applies commands, and returns the outcome of each.
+    :param status: returns the status of the grid.
+    :param level: returns the feature level of the log.
     """
 
     def __init__(
@@ -78,7 +82,7 @@ class Verbs:
         self._settling = settling
         self._level = level
 
-    # Changes: each is a command of the log, answered once it is committed and applied.
+    # Changes. Each is a log command, answered once it is committed and applied.
 
     @answers(
         CLIENTS,
@@ -123,7 +127,7 @@ class Verbs:
 
     @answers(CLIENTS, head_pb2.KeepSession)
     async def _keep_session(self, caller: Caller, request: head_pb2.KeepSession) -> frame_pb2.Done:
-        need_session(self._view, caller, request.session)
+        require_session(self._view, caller, request.session)
         keep = journal.KeepSessions(sessions=[request.session], ended_below=[request.ended_below])
         await self._command(caller, keep)
         return frame_pb2.Done(
@@ -134,46 +138,51 @@ class Verbs:
 
     @answers(CLIENTS, head_pb2.ChangeMany)
     async def _change_many(self, caller: Caller, request: head_pb2.ChangeMany) -> head_pb2.Changed:
-        """Several at once; each has an answer of its own, whatever becomes of the others."""
+        """Make a batch of changes. Each succeeds or fails independently."""
         if len(request.changes) > MAX_CHANGES:
-            raise InvalidRequest(f"at most {MAX_CHANGES} changes can be made together")
+            raise InvalidRequest(f"a batch may contain at most {MAX_CHANGES} changes")
         entries: list[journal.Entry] = []
         refused: dict[int, GridError] = {}
-        blank = self._blank(caller)
+        template = self._command_template(caller)
         for index, one in enumerate(request.changes):
             kind = one.WhichOneof("change")
             if kind is None or not one.HasField("once"):
                 raise InvalidRequest("a change needs a session and a sequence number")
             try:
-                entries.append(self._to_entry(blank, getattr(one, kind), one.once, among_many=True))
+                entries.append(
+                    self._to_entry(template, getattr(one, kind), one.once, among_many=True)
+                )
             except GridError as error:
                 refused[index] = error
         answer = head_pb2.Changed()
         made = iter(await self._propose(entries))
         for index in range(len(request.changes)):
             outcome = refused.get(index) or next(made)
-            told = answer.outcomes.add()
+            result_entry = answer.outcomes.add()
             if isinstance(outcome, GridError):
-                told.fault.CopyFrom(to_fault(outcome))
+                result_entry.fault.CopyFrom(to_fault(outcome))
                 continue
             result = outcome.WhichOneof("result")
             if result == "node":
-                told.node.CopyFrom(outcome.node)
+                result_entry.node.CopyFrom(outcome.node)
             elif result == "fault":
-                told.fault.CopyFrom(outcome.fault)
+                result_entry.fault.CopyFrom(outcome.fault)
         return answer
 
     async def _command(self, caller: Caller, change: Message) -> journal.Outcome:
         once = caller.call.once if caller.call.HasField("once") else None
-        (outcome,) = await self._propose([self._to_entry(self._blank(caller), change, once)])
+        (outcome,) = await self._propose(
+            [self._to_entry(self._command_template(caller), change, once)]
+        )
         if isinstance(outcome, GridError):
-            raise outcome.with_traceback(None)  # as in Ledger.propose
+            # avoids a reference cycle, as in the commit pipeline
+            raise outcome.with_traceback(None)
         if outcome.WhichOneof("result") == "fault":
             raise from_fault(outcome.fault)
         return outcome
 
-    def _blank(self, caller: Caller) -> journal.Command:
-        """What all commands of one call have in common."""
+    def _command_template(self, caller: Caller) -> journal.Command:
+        """Return a command with the fields that all commands of one call share."""
         command = journal.Command(
             client=caller.peer.name,
             trash_ms=self._settings.trash_seconds * 1000,
@@ -185,16 +194,16 @@ class Verbs:
 
     def _to_entry(
         self,
-        blank: journal.Command,
+        template: journal.Command,
         change: Message,
         once: values_pb2.Once | None,
         *,
         among_many: bool = False,
     ) -> journal.Entry:
-        """:param among_many: as of :func:`digests_of`."""
+        """Build the log entry for a change. `among_many` is passed to :func:`digests_of`."""
         entry = journal.Entry()
         command = entry.command
-        command.CopyFrom(blank)
+        command.CopyFrom(template)
         if once is not None:
             command.once.CopyFrom(once)
         field = getattr(command, _CHANGE_FIELD[change.DESCRIPTOR.full_name])
@@ -203,48 +212,50 @@ class Verbs:
         if isinstance(field, values_pb2.Publish):
             self._admit(field, once, among_many)
         elif isinstance(field, values_pb2.CopyFile) and self._settling.is_full:
-            self._admit_copy(field, blank.asked_by, once)
+            self._admit_copy(field, template.asked_by, once)
         if isinstance(field, _WITH_ATTRIBUTES) and self._level() < Level.ATTRIBUTES:
-            field.ClearField("attributes")  # which the writer sees from the answer
+            field.ClearField("attributes")  # the client can see this in the response
         return entry
 
     def _admit(
         self, publish: values_pb2.Publish, once: values_pb2.Once | None, among_many: bool
     ) -> None:
-        """Look at the contents that it may have: no head does that once it is in the log.
+        """Validate a new file's inline data, if any. No head checks it once it is in the log.
 
-        :raises Busy: where the heads do not take them now.
+        :raises Busy: if the heads cannot accept inline data now.
         """
         data = publish.data
         if not data:
             publish.data_digest = b""
             return
         if len(data) != publish.size:
-            raise InvalidRequest("the contents are not as long as the file", publish.path)
+            raise InvalidRequest(
+                "the length of the inline data does not match the file size", publish.path
+            )
         publish.data_digest, digest = digests_of(data, among_many=among_many)
         if digest != publish.digest:
-            raise InvalidRequest("the digest is not that of the contents", publish.path)
+            raise InvalidRequest("the inline data does not match its digest", publish.path)
         try:
             publish.most_replicas = self._settling.admit(len(data))
         except Busy:
             if once is None or not self._view.is_answered(once):
                 raise
-            # They took them before, and only the answer was lost.
+            # This is a retry: the data was accepted earlier, and only the response was lost.
             publish.data = publish.data_digest = b""
 
     def _admit_copy(
         self, copy: values_pb2.CopyFile, asker: journal.Asker, once: values_pb2.Once | None
     ) -> None:
-        """:raises Busy: where its source has to be on chunk servers first."""
+        """Raise Busy if the source's inline data must be flushed before it can be copied."""
         if not copy.sources or (once is not None and self._view.is_answered(once)):
             return
-        try:  # of several only the last can be so short
+        try:  # only the last source can be small enough to be inline
             node = self._view.seen_by(asker).opened(copy.sources[-1].path)
         except GridError:
-            return  # as whoever applies it will say
+            return  # applying the command will report the error
         self._settling.need_for_copy(node.content_id)
 
-    # Reads: of what the caller may see.
+    # Reads, limited to what the caller is authorized to see.
 
     def _seen_by(self, caller: Caller) -> Sight:
         return self._view.seen_by(asker_of(caller))
@@ -256,7 +267,7 @@ class Verbs:
     @answers(CLIENTS, head_pb2.StatMany)
     async def _stat_many(self, caller: Caller, request: head_pb2.StatMany) -> head_pb2.Stats:
         if len(request.paths) > MAX_STATS:
-            raise InvalidRequest(f"at most {MAX_STATS} paths can be looked at together")
+            raise InvalidRequest(f"a stat request may contain at most {MAX_STATS} paths")
         answer = head_pb2.Stats()
         for one in self._seen_by(caller).stat_many(request.paths):
             if isinstance(one, GridError):
@@ -267,10 +278,10 @@ class Verbs:
 
     @answers(CLIENTS, head_pb2.List)
     async def _list(self, caller: Caller, request: head_pb2.List) -> head_pb2.Listing:
-        most = MAX_LISTED_WITH_CHUNKS if request.with_chunks else MAX_LISTED
-        limit = min(request.limit or most, most)
+        max_listed = MAX_LISTED_WITH_CHUNKS if request.with_chunks else MAX_LISTED
+        limit = min(request.limit or max_listed, max_listed)
         seen = self._seen_by(caller)
-        with self._view.moment():  # or a file that is listed might be gone before its chunks are
+        with self._view.moment():  # one snapshot, so that listed files still have their chunks
             answer = seen.list_folder(
                 request.path, request.after, limit, with_totals=request.with_totals
             )
@@ -290,7 +301,7 @@ class Verbs:
             if more is None or len(found) > limit:
                 break
             after = more
-            await self._runtime.sleep(0)  # there may be very much that he may not see
+            await self._runtime.sleep(0)  # many entries may be hidden from the caller
         now_ms = self._view.registers().log_time_ms
         answer = head_pb2.TrashListing(more=len(found) > limit)
         for one in found[:limit]:
@@ -303,7 +314,7 @@ class Verbs:
                 removed_ms=one.removed_ms,
                 left_ms=one.due_ms - now_ms,
             )
-        answer.more |= cut(answer.entries)
+        answer.more |= truncate_to_frame(answer.entries)
         return answer
 
     @answers(CLIENTS, head_pb2.ListPolicies)
@@ -314,15 +325,17 @@ class Verbs:
         found = self._seen_by(caller).list_policies(request.after, limit + 1)
         answer = head_pb2.Policies(more=len(found) > limit, applying=self._view.policies_to_apply())
         for one in found[:limit]:
-            said = {name: value for name, value in asdict(one.policy).items() if value is not None}
+            values = {
+                name: value for name, value in asdict(one.policy).items() if value is not None
+            }
             answer.policies.add(
                 folder=one.folder,
                 path=one.path,
                 used_bytes=one.bytes,
                 used_files=one.files,
-                **said,
+                **values,
             )
-        answer.more |= cut(answer.policies)
+        answer.more |= truncate_to_frame(answer.policies)
         return answer
 
     @answers(CLIENTS | HEADS, head_pb2.GetStatus)
@@ -359,7 +372,7 @@ class Verbs:
                 waiting_ms=round((now - deficit.since) * 1000),
                 in_one_rack=deficit.to_other_rack,
             )
-        answer.more |= cut(answer.deficits)
+        answer.more |= truncate_to_frame(answer.deficits)
         return answer
 
 

@@ -1,4 +1,4 @@
-"""Answers with lists, of which nobody knows how long their paths are."""
+"""Truncate lists in responses so that they fit in a frame, however long their paths are."""
 
 from __future__ import annotations
 
@@ -6,16 +6,18 @@ from typing import Any
 
 from google.protobuf.internal.containers import RepeatedCompositeFieldContainer
 
-ANSWER_BYTES = 3 * 1024 * 1024
-"""Of a list, but for its last entry: with all else in the answer it has to fit into a frame."""
+MAX_LIST_BYTES = 3 * 1024 * 1024
+"""The size limit of a list, not counting its last entry. It leaves space in the frame for the rest
+of the response.
+"""
 
 
-def cut(entries: RepeatedCompositeFieldContainer[Any]) -> bool:
-    """Drop the end of a list that would not fit; returns whether there was one."""
+def truncate_to_frame(entries: RepeatedCompositeFieldContainer[Any]) -> bool:
+    """Drop the entries that would not fit in a frame, and return whether any were dropped."""
     size = 0
     for count, entry in enumerate(entries, 1):
         size += entry.ByteSize()
-        if size > ANSWER_BYTES and count < len(entries):
+        if size > MAX_LIST_BYTES and count < len(entries):
             del entries[count:]
             return True
     return False

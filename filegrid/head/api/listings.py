@@ -1,4 +1,4 @@
-"""Listings of many folders at once."""
+"""S3-style key listings, which span many folders."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire.head_pb2 import Keys, ListKeys
 
 MAX_LISTED = 1000
-"""Keys and groups in one page: some tens of milliseconds of this head's time."""
+"""The maximum number of keys and common prefixes per page, which takes tens of milliseconds."""
 
 
-class Listings:
-    """The requests."""
+class ListingHandlers:
+    """Handles key listing requests."""
 
     def __init__(self, view: Namespace) -> None:
         self._view = view

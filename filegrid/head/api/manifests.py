@@ -7,8 +7,8 @@ from typing import TypeAlias
 
 from filegrid.errors import Busy, GridError, InvalidRequest, to_fault
 from filegrid.head.api.caller import asker_of
-from filegrid.head.api.frame_limit import ANSWER_BYTES
-from filegrid.head.api.tickets import Tickets
+from filegrid.head.api.frame_limit import MAX_LIST_BYTES
+from filegrid.head.api.tickets import TicketIssuer
 from filegrid.head.healing.extent_merger import Wholes
 from filegrid.head.inline.cache import Hot
 from filegrid.head.inline.flusher import Settling
@@ -51,7 +51,7 @@ class Manifests:
         wholes: Wholes,
         settling: Settling,
         hot: Hot,
-        tickets: Tickets,
+        tickets: TicketIssuer,
         level: Callable[[], int],
     ) -> None:
         self._view = namespace
@@ -140,7 +140,7 @@ class Manifests:
     ) -> None:
         """Say of each file of one chunk where that is, as far as there is room for it."""
         # Very long paths leave less room.
-        size = max(0, listing.ByteSize() + MAX_DATA_BYTES - ANSWER_BYTES)
+        size = max(0, listing.ByteSize() + MAX_DATA_BYTES - MAX_LIST_BYTES)
         for node in listing.nodes:
             page = listing.pages.add()
             if node.chunk_count == 1 and size <= MAX_DATA_BYTES:

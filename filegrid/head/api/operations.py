@@ -1,4 +1,4 @@
-"""What operators ask of the leading head, and what anybody may ask of its servers."""
+"""Handle administrative requests: head membership, backups, repair, rebalancing and draining."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 
 
-class Operations:
-    """The requests; each may be sent again without harm."""
+class OperatorHandlers:
+    """Handles administrative requests, all of which are idempotent."""
 
     def __init__(
         self,
@@ -48,18 +48,18 @@ class Operations:
 
     @answers(OPERATORS, values_pb2.AddHead)
     async def _add_head(self, caller: Caller, request: values_pb2.AddHead) -> frame_pb2.Done:
-        """It gets a vote once it can be reached and has caught up."""
+        """Add a head. It becomes a voter once it is reachable and has caught up."""
         if not re.fullmatch(NAME_PATTERN, request.name):
-            raise InvalidRequest(f"a head has {NAME_ALLOWED}", request.name)
-        told = str(Address.parse(request.address))
-        # Where it is known by another spelling, two links to it would take each other's place.
-        address = self._address_of(request.name) or told
+            raise InvalidRequest(f"a head must have {NAME_ALLOWED}", request.name)
+        requested = str(Address.parse(request.address))
+        # Prefer the known address: two spellings would create two links that replace each other.
+        address = self._address_of(request.name) or requested
         change = values_pb2.AddHead(name=request.name, address=address)
         return await self._change(caller, journal.Command(add_head=change))
 
     @answers(OPERATORS, values_pb2.RemoveHead)
     async def _remove_head(self, caller: Caller, request: values_pb2.RemoveHead) -> frame_pb2.Done:
-        """Its vote is taken from it as soon as the others can decide without it."""
+        """Remove a head. It loses its vote as soon as the others have a quorum without it."""
         return await self._change(caller, journal.Command(remove_head=request))
 
     @answers(OPERATORS, backup_pb2.BeginBackup)
@@ -75,13 +75,13 @@ class Operations:
         return await self._backups.read(caller, request)
 
     async def _change(self, caller: Caller, command: journal.Command) -> frame_pb2.Done:
-        outcome = await self._propose(self._signed(caller, command))
+        outcome = await self._propose(self._attributed(caller, command))
         if outcome.WhichOneof("result") == "fault":
             raise from_fault(outcome.fault)
         return frame_pb2.Done()
 
-    def _signed(self, caller: Caller, command: journal.Command) -> journal.Command:
-        """The same with who wants it, where all heads know how to say that."""
+    def _attributed(self, caller: Caller, command: journal.Command) -> journal.Command:
+        """Add the caller's identity to `command`, if every head supports that field."""
         if self._level() >= Level.RIGHTS:
             command.asked_by.CopyFrom(asker_of(caller))
         return command
@@ -90,13 +90,14 @@ class Operations:
     async def _discard_unknown(
         self, caller: Caller, request: backup_pb2.DiscardUnknown
     ) -> backup_pb2.UnknownChunks:
-        """What was born in an earlier lineage and no file names may be collected (R12), and what is
-        held back because it is so much (R14)."""
+        """Allow garbage collection of unreferenced chunks from an earlier lineage (R12), and of
+        those held back because there are so many (R14).
+        """
         count = len(self._redundancy.unknown) + self._collector.held_back
         if not request.dry_run:
             self._collector.let_go()
             command = journal.Command(discard_unknown=request)
-            await self._propose(self._signed(caller, command))
+            await self._propose(self._attributed(caller, command))
         return backup_pb2.UnknownChunks(count=count)
 
     @answers(CLIENTS, wire.WhatIf)
@@ -117,7 +118,7 @@ class Operations:
     async def _drain_servers(self, caller: Caller, request: wire.Drain) -> wire.DrainReports:
         names = self._registry.select(request.targets)
         if not request.dry_run:
-            command = self._signed(caller, journal.Command())
+            command = self._attributed(caller, journal.Command())
             await self._drain.order(names, command, undo=request.undo)
         answer = wire.DrainReports()
         for name, left in zip(names, await self._drain.left(names), strict=True):

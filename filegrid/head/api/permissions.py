@@ -1,7 +1,7 @@
-"""Who may ask a head for what, where anything is granted: a rule for each request of clients.
+"""The authorization rule for each client request, enforced once the grid has any grant.
 
-What is not in the table is for operators alone, whatever roles its method names. So who adds a
-request and forgets to think of rights has closed it, not opened it.
+A request that is not in the table is restricted to operators, whatever roles its handler accepts. A
+new request is therefore denied by default.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from enum import Enum
 
 from filegrid.errors import NotPermitted
 from filegrid.head.api.caller import asker_of
-from filegrid.head.api.frame_limit import cut
+from filegrid.head.api.frame_limit import truncate_to_frame
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.shares import HOLDER
 from filegrid.model import CLIENTS, Right, Role
@@ -19,29 +19,29 @@ from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2 as wire
 
 MAX_LISTED = 1000
-"""Grants looked at for one answer."""
+"""The maximum number of grants examined for one response."""
 
 
 class Rule(Enum):
-    """What guards a request."""
+    """How a request is authorized."""
 
     APPLIED = (
-        "a change, looked at when it is applied: see filegrid/head/state/required_permissions.py"
+        "a change, checked when it is applied: see filegrid/head/state/required_permissions.py"
     )
-    SEEN = "it is answered from what the caller may see: see filegrid/head/state/authorized_view.py"
-    WHOLE = "it tells of everybody's files, and is for those who may read all of them"
-    FREE = "it tells nothing of any file"
+    SEEN = "answered from the caller's view: see filegrid/head/state/authorized_view.py"
+    WHOLE = "reveals all users' files, and requires read permission on the root"
+    FREE = "reveals nothing about any file"
 
 
 RULES = {
     "open_session": Rule.FREE,
     "close_session": Rule.FREE,
     "keep_session": Rule.FREE,
-    "stage_chunks": Rule.FREE,  # of the caller's own upload, and in no file before Publish
+    "stage_chunks": Rule.FREE,  # the caller's own upload, invisible until Publish
     "renew": Rule.FREE,
-    "get_signing_key": Rule.FREE,  # for gateways alone
+    "get_signing_key": Rule.FREE,  # only gateways may call it
     "complain": Rule.FREE,
-    "get_status": Rule.FREE,  # machines, and sums over the whole grid
+    "get_status": Rule.FREE,  # nodes and grid-wide totals
     "make_folder": Rule.APPLIED,
     "set_attributes": Rule.APPLIED,
     "publish": Rule.APPLIED,
@@ -70,32 +70,35 @@ RULES = {
     "what_if": Rule.WHOLE,
     "get_events": Rule.WHOLE,
 }
-"""By the request's field in ``Call``."""
+"""The rule for each request, keyed by the name of its field in ``Call``."""
 
 
 def check(request: str, caller: Caller, view: Namespace) -> None:
-    """See that a request may be answered, as far as that does not depend on what is in it. Whoever
-    has only a link finds no grid open.
+    """Apply the authorization checks that do not depend on the request's arguments.
 
-    :param request: its field in ``Call``.
-    :raises NotPermitted: where it may not.
+    The holder of a share link is checked even if the grid has no grants.
+
+    :param request: the name of the request's field in ``Call``.
+    :raises NotPermitted: if the caller may not make the request.
     """
     is_open = view.is_open and not caller.acting_for.startswith(HOLDER)
     if is_open or caller.peer.role not in CLIENTS:
         return
     if caller.peer.role is Role.GATEWAY and not caller.acting_for:
-        return  # what it may ask for itself is looked at before
+        return  # a gateway's own requests were checked earlier
     asker, rule = asker_of(caller), RULES.get(request)
     if rule is Rule.WHOLE:
         view.seen_by(asker).need(Right.READ, "/")
     elif rule is None and not asker.is_operator:
-        raise NotPermitted("this is for operators", asker.name)
+        raise NotPermitted(
+            "permission denied: this request requires an operator certificate", asker.name
+        )
 
 
-class Grants:
-    """Requests about the grants themselves; SetGrant is a change like others.
+class GrantHandlers:
+    """Handles requests that list grants. SetGrant is handled like any other change.
 
-    :param present: the names of the clients that are connected.
+    :param present: returns the names of the connected clients.
     """
 
     def __init__(self, view: Namespace, present: Callable[[], Iterable[str]]) -> None:
@@ -115,7 +118,7 @@ class Grants:
             answer.grants.add(
                 path=one.path, who=one.who, right=one.right.value, is_here=one.who in present
             )
-        if cut(answer.grants):
+        if truncate_to_frame(answer.grants):
             last = found[len(answer.grants) - 1]
             answer.more, answer.next_folder, answer.next_who = True, last.folder, last.who
         return answer

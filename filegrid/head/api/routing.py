@@ -1,4 +1,4 @@
-"""Which requests a head answers: some any head, most the leader alone."""
+"""Route requests to their handlers. Most are served only by the leader, a few by any head."""
 
 from __future__ import annotations
 
@@ -8,46 +8,46 @@ from google.protobuf.message import Message
 
 from filegrid.errors import NotLeader
 from filegrid.head.api import permissions
-from filegrid.head.api.access_keys import KeyUse, acting
-from filegrid.head.api.accounts import Access
-from filegrid.head.api.allocation import Placing
-from filegrid.head.api.enrollment import Joining
-from filegrid.head.api.failure_reports import Complaints
-from filegrid.head.api.files import Verbs
-from filegrid.head.api.listings import Listings
+from filegrid.head.api.access_keys import AccessKeyUsage, resolve_acting_user
+from filegrid.head.api.accounts import AccountHandlers
+from filegrid.head.api.allocation import AllocationHandlers
+from filegrid.head.api.enrollment import EnrollmentHandlers
+from filegrid.head.api.failure_reports import FailureReportHandlers
+from filegrid.head.api.files import FileHandlers
+from filegrid.head.api.listings import ListingHandlers
 from filegrid.head.api.manifests import Manifests
-from filegrid.head.api.operations import Operations
-from filegrid.head.api.permissions import Grants
-from filegrid.head.api.shares import Shares
-from filegrid.head.api.watches import Watches
+from filegrid.head.api.operations import OperatorHandlers
+from filegrid.head.api.permissions import GrantHandlers
+from filegrid.head.api.shares import ShareHandlers
+from filegrid.head.api.watches import WatchHandlers
 from filegrid.head.leadership import Leadership
 from filegrid.head.log.corruption import Guard
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.rpc.calls import Caller, Handler, Method, answered_by, methods_of
 from filegrid.runtime import Runtime
 
-ANSWERED_BY_LEADERS = (
+LEADER_HANDLERS = (
     Manifests,
-    Verbs,
-    Placing,
-    Complaints,
-    Listings,
-    Operations,
-    Joining,
-    Access,
-    Grants,
-    Shares,
-    KeyUse,
-    Watches,
+    FileHandlers,
+    AllocationHandlers,
+    FailureReportHandlers,
+    ListingHandlers,
+    OperatorHandlers,
+    EnrollmentHandlers,
+    AccountHandlers,
+    GrantHandlers,
+    ShareHandlers,
+    AccessKeyUsage,
+    WatchHandlers,
 )
-"""What only the leading head answers; made with each term."""
+"""The handler classes that only the leader runs. They are instantiated for each term."""
 
 
-class Routing:
-    """Brings each request to the part that answers it, where whoever asks may.
+class RequestRouter:
+    """Dispatches each request to its handler after checking the caller's permissions.
 
-    :param leadership: of the term that this head leads; None while it does not.
-    :param refusal: what this head says then.
+    :param leadership: returns the current term, or None if this head is not the leader.
+    :param refusal: returns the error to raise if this head is not the leader.
     """
 
     def __init__(
@@ -66,13 +66,13 @@ class Routing:
         self._refusal = refusal
 
     def methods(self, *parts: object) -> Mapping[str, Method]:
-        """By the names of requests.
+        """Return the method for each request name.
 
-        :param parts: what is there whether this head leads or not; their answers win.
+        :param parts: handlers that run on every head. They override the leader's handlers.
         """
         methods = {
             name: Method(roles, self._guarded(self._as_leader(name)))
-            for part in ANSWERED_BY_LEADERS
+            for part in LEADER_HANDLERS
             for name, roles in answered_by(part).items()
         }
         for part in parts:
@@ -100,7 +100,9 @@ class Routing:
     def _as_any_head(self, name: str, handle: Handler) -> Handler:
         async def checked(caller: Caller, request: Message) -> Message:
             revocations = self._runtime.revocations
-            caller = acting(name, caller, self._namespace, revocations, self._log_time_ms)
+            caller = resolve_acting_user(
+                name, caller, self._namespace, revocations, self._log_time_ms
+            )
             permissions.check(name, caller, self._namespace)
             return await handle(caller, request)
 

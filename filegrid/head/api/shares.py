@@ -1,11 +1,11 @@
-"""What clients ask about links for people without an account; making one is a change as others."""
+"""List share links, which give access without an account. Creating one is an ordinary change."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
 from filegrid.head.api.caller import asker_of
-from filegrid.head.api.frame_limit import cut
+from filegrid.head.api.frame_limit import truncate_to_frame
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import CLIENTS
 from filegrid.net.rpc.calls import Caller, answers
@@ -13,11 +13,11 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.runtime import Runtime
 
 MAX_LISTED = 500
-"""Links looked at for one answer: each has a path, which may be long."""
+"""The maximum number of links examined for one response. Each has a path, which may be long."""
 
 
-class Shares:
-    """:param log_time_ms: of the log, now."""
+class ShareHandlers:
+    """Handles requests that list share links. `log_time_ms` returns the current log time."""
 
     def __init__(
         self, runtime: Runtime, view: Namespace, *, log_time_ms: Callable[[], int]
@@ -43,6 +43,6 @@ class Shares:
                 made_ms=one.made_ms,
                 ends_ms=one.ends_ms + ahead_ms,
             )
-        if cut(answer.shares):
+        if truncate_to_frame(answer.shares):
             answer.after = answer.shares[-1].id
         return answer

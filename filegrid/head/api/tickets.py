@@ -1,6 +1,6 @@
-"""The tickets that a leading head hands out, and what chunk servers check them with.
+"""Issue chunk access tickets, and distribute the secrets with which chunk servers verify them.
 
-:mod:`filegrid.auth.tickets` says what they are.
+:mod:`filegrid.auth.tickets` defines the tickets.
 """
 
 from __future__ import annotations
@@ -20,25 +20,26 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 
 SECRET_PERIODS = 256
-"""Each secret is used for so many, some 21 hours by default, and told to chunk servers as long
-before: for so long they can do without a leader."""
+"""The number of periods for which each secret is used, about 21 hours by default. Chunk servers
+receive a secret that far in advance, so they can verify tickets that long without a leader.
+"""
 
-_OF_TICKETS = frozenset({"begin_ticket_period", "set_grant"})
+_TICKET_COMMANDS = frozenset({"begin_ticket_period", "set_grant"})
 
-SOON_SECONDS = 0.5
-"""Within this the first secret is in the log."""
+RETRY_SECONDS = 0.5
+"""The retry delay while the first secret is being committed and distributed."""
 
 _log = Logger()
 
 
-class Tickets(Worker):
-    """Of one term.
+class TicketIssuer(Worker):
+    """Issues tickets and rotates their secrets during one term.
 
     :param propose: commits a command.
-    :param log_time_ms: of the log, now.
-    :param period_seconds: each period costs an entry of the log, and everybody who reads on one
-        more question.
-    :param servers_have_keys: whether all live chunk servers have received the secrets.
+    :param log_time_ms: returns the current log time.
+    :param period_seconds: the length of a ticket period. Each period costs one log entry, and one
+        more request from every active reader.
+    :param servers_have_keys: returns whether all live chunk servers have received the secrets.
     """
 
     def __init__(
@@ -60,77 +61,81 @@ class Tickets(Worker):
         # Later secrets reach the servers long before they are used. The first one does not, and
         # after a restore the servers still check tickets with the secrets of the old lineage.
         self._distributing_first_secret = False
-        # Looked up again once something was applied that is about them.
-        self._known: tuple[Keys, int] | None = None
+        # Cached values, invalidated when a command that affects tickets is applied.
+        self._cached_keys: tuple[Keys, int] | None = None
         self._is_open: bool | None = None
 
     def applied(
         self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
     ) -> None:
-        """What these say may be about tickets."""
-        if any(entry.command.WhichOneof("change") in _OF_TICKETS for entry in entries):
-            self._known = self._is_open = None
+        """Invalidate the cached keys if any of the entries affects tickets."""
+        if any(entry.command.WhichOneof("change") in _TICKET_COMMANDS for entry in entries):
+            self._cached_keys = self._is_open = None
 
     def maker(self, caller: Caller) -> Callable[[bytes], bytes]:
-        """What makes the caller's tickets; empty ones where nobody needs any.
+        """Return a function that creates the caller's tickets, which are empty if there are no
+        grants.
 
-        :raises UnsupportedVersion: where his release does not know what to do with them.
-        :raises Busy: where the first secret is still on its way into the log or to the servers.
+        :raises UnsupportedVersion: if the caller's release does not support tickets.
+        :raises Busy: if the first secret has not yet reached the log or the chunk servers.
         """
-        if self._nobody_needs_any:
+        if self._tickets_disabled:
             return _no_ticket
         hello = caller.link.peer_hello
         if supported_level(hello) < Level.RIGHTS:
             raise UnsupportedVersion(
-                f"release {release_of(hello)} cannot read or write files of a grid with grants",
+                f"release {release_of(hello)} cannot read or write files in a grid with grants",
                 caller.peer.name,
-                advice=f"install release {RELEASES[Level.RIGHTS]} or a later one",
+                advice=f"upgrade to release {RELEASES[Level.RIGHTS]} or later",
             )
-        keys, _ = self._find()
+        keys, _ = self._load_keys()
         if keys and self._distributing_first_secret:
             self._distributing_first_secret = not self._servers_have_keys()
         if not keys or self._distributing_first_secret:
             raise Busy(
-                "the chunk servers cannot check tickets yet", retry_after_seconds=SOON_SECONDS
+                "the chunk servers cannot check tickets yet", retry_after_seconds=RETRY_SECONDS
             )
         return keys.maker(caller.peer.name)
 
-    def word(self) -> TicketKeys | None:
-        """What chunk servers are told with their heartbeats; None where there is nothing yet."""
-        if self._nobody_needs_any:
+    def keys_for_servers(self) -> TicketKeys | None:
+        """Return the keys to send in heartbeat responses, or None if there are none yet."""
+        if self._tickets_disabled:
             return TicketKeys()
-        keys, _ = self._find()
+        keys, _ = self._load_keys()
         return keys.to_wire() if keys else None
 
     async def turn(self) -> None:
-        """Begin the next period where it is time."""
-        if self._nobody_needs_any:
+        """Start the next ticket period if it is due."""
+        if self._tickets_disabled:
             return
-        self._known = None  # many a command says that all tickets are to end
-        keys, begun_ms = self._find()
+        self._cached_keys = None  # many commands can invalidate all tickets
+        keys, begun_ms = self._load_keys()
         is_over = begun_ms == TO_END or self._log_time_ms() - begun_ms >= self._period_ms
         if keys and not is_over:
             return
         self._distributing_first_secret |= not keys
         change = journal.BeginTicketPeriod()
-        if keys.newest < keys.period // SECRET_PERIODS + 2:  # one in use, and the next one
+        if keys.newest < keys.period // SECRET_PERIODS + 2:  # the current and the next secret
             change.secret = self._secret_bytes(SECRET_BYTES)
         try:
             await self._propose(journal.Command(begin_ticket_period=change))
         except GridError as error:
-            _log.warn("tickets last longer for now: {error}", error=error)
+            _log.warn(
+                "could not start a new ticket period, so current tickets stay valid: {error}",
+                error=error,
+            )
 
     @property
-    def _nobody_needs_any(self) -> bool:
+    def _tickets_disabled(self) -> bool:
         if self._is_open is None:
             self._is_open = self._view.is_open
         return self._is_open
 
-    def _find(self) -> tuple[Keys, int]:
-        if self._known is None:
+    def _load_keys(self) -> tuple[Keys, int]:
+        if self._cached_keys is None:
             keys, begun_ms = self._view.ticket_keys()
-            self._known = Keys.from_wire(keys), begun_ms
-        return self._known
+            self._cached_keys = Keys.from_wire(keys), begun_ms
+        return self._cached_keys
 
 
 def _no_ticket(what: bytes) -> bytes:

@@ -1,8 +1,7 @@
-"""Who changed what: asked for a page at a time, or waited for.
+"""Serve the audit log, either in pages or by long polling.
 
-Whoever waits costs nothing until something happens to what they watch: they are found by the paths
-of a change, however many they are. What they are told is read from the state, so that nothing is
-kept for those who read slowly.
+An idle watcher costs no CPU time, because watchers are indexed by path and woken only by changes
+that affect them. Changes are read from the state, so nothing is buffered for slow readers.
 """
 
 from __future__ import annotations
@@ -24,39 +23,42 @@ from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
 from filegrid.trace import part
 
-MAX_LOOKED_AT = 500
-"""Changes in one go: some milliseconds of this head's time."""
+MAX_SCANNED = 500
+"""The maximum number of changes scanned at once, which takes a few milliseconds."""
 
 MAX_ANSWER_BYTES = 1024 * 1024
-"""With the longest paths a page has fewer changes; one more has to fit into the frame."""
+"""The size at which a page of changes ends early. One more change must still fit in the frame."""
 
-MAX_WAITING = 10_000
-"""At the same time, with some 8 KiB each; those above it are told to ask every few seconds."""
+MAX_WATCHERS = 10_000
+"""The maximum number of concurrent watchers, each using about 8 KiB. Further clients are asked to
+poll every few seconds.
+"""
 
 MAX_WAIT_SECONDS = 60.0
 
-TURNED_AWAY_SECONDS = 5.0
+RETRY_SECONDS = 5.0
 
-GATHER_SECONDS = 0.05
-"""After the first change, for those right behind it: who watches a busy folder gets some twenty
-answers a second, each with many, and not one for every change."""
+COALESCE_SECONDS = 0.05
+"""How long to wait for more changes after the first. The watcher of a busy folder then gets about
+20 batched responses a second instead of one per change.
+"""
 
 
 @dataclass(eq=False, slots=True)
-class _Waiting:
-    """Somebody who has seen all up to a change, and waits for the next one.
+class _Watcher:
+    """A client that is waiting for the next change under a path.
 
-    :ivar woken: fires with the number of the change before the one that concerns them.
+    :ivar woken: fires with the number of the change before the one that affects the path.
     """
 
     path: str
     woken: Deferred[int]
 
 
-class Watches(Worker):
-    """Requests for the history, while this head leads.
+class WatchHandlers(Worker):
+    """Handles audit log requests during one term.
 
-    :param check: raises where changes are not noted yet.
+    :param check: raises if the grid does not record changes yet.
     """
 
     def __init__(
@@ -65,9 +67,9 @@ class Watches(Worker):
         self._runtime = runtime
         self._namespace = namespace
         self._check = check
-        self._waiting: dict[str, dict[_Waiting, None]] = {}  # by path; in order: runs are alike
+        self._watchers: dict[str, dict[_Watcher, None]] = {}  # by path, in deterministic order
         self._count = 0
-        self._seen = 0  # the last change that those who wait were looked up for
+        self._seen = 0  # the last change that was matched against the watchers
         self._ended = False
 
     @answers(CLIENTS, GetHistory)
@@ -80,20 +82,20 @@ class Watches(Worker):
             return History(after=self._namespace.last_change())
         clock = self._runtime.clock
         until = clock.seconds() + min(request.wait_ms / 1000, MAX_WAIT_SECONDS)
-        answer = self._look(caller, request, path, request.after)
+        answer = self._read_page(caller, request, path, request.after)
         while not (answer.changes or answer.more or self._ended):
             left_seconds = until - clock.seconds()
             if left_seconds <= 0:
                 break
             after = await self._wait(path, answer.after, left_seconds)
-            answer = self._look(caller, request, path, after)
+            answer = self._read_page(caller, request, path, after)
         return answer
 
-    def _look(self, caller: Caller, request: GetHistory, path: str, after: int) -> History:
-        """What there is now, or the first of it."""
-        seen = self._namespace.seen_by(asker_of(caller))  # which may be another each time
-        found, last = seen.changes_after(after, path, MAX_LOOKED_AT, as_kept=request.as_kept)
-        answer = History(after=last, more=last - after >= MAX_LOOKED_AT)
+    def _read_page(self, caller: Caller, request: GetHistory, path: str, after: int) -> History:
+        """Return the first page of matching changes, without waiting."""
+        seen = self._namespace.seen_by(asker_of(caller))  # permissions may change between calls
+        found, last = seen.changes_after(after, path, MAX_SCANNED, as_kept=request.as_kept)
+        answer = History(after=last, more=last - after >= MAX_SCANNED)
         size = 0
         for change in found:
             is_wanted = request.with_grid or change.kind in FILE_KINDS
@@ -106,18 +108,19 @@ class Watches(Worker):
                 break
         return answer
 
-    # Waiting.
+    # Long polling.
 
     async def _wait(self, path: str, after: int, seconds: float) -> int:
-        """Return once something may have happened there, or in vain; and where to look from."""
-        if self._count >= MAX_WAITING:
+        """Wait for a change under `path` or a timeout. Return the change number to resume after."""
+        if self._count >= MAX_WATCHERS:
             raise Busy(
-                f"{MAX_WAITING} others wait for changes", retry_after_seconds=TURNED_AWAY_SECONDS
+                f"too many clients are watching for changes (the limit is {MAX_WATCHERS})",
+                retry_after_seconds=RETRY_SECONDS,
             )
         if not self._count:
-            self._seen = min(after, self._namespace.last_change())  # nobody sees the future
-        one = _Waiting(path, Deferred())
-        self._waiting.setdefault(path, {})[one] = None
+            self._seen = min(after, self._namespace.last_change())  # `after` may be in the future
+        one = _Watcher(path, Deferred())
+        self._watchers.setdefault(path, {})[one] = None
         self._count += 1
         try:
             with part("no news", is_others=True):
@@ -126,41 +129,41 @@ class Watches(Worker):
             return max(after, self._seen)
         finally:
             self._count -= 1
-            del self._waiting[path][one]
-            if not self._waiting[path]:
-                del self._waiting[path]
+            del self._watchers[path][one]
+            if not self._watchers[path]:
+                del self._watchers[path]
         if not self._ended:
-            await self._runtime.sleep(min(seconds, GATHER_SECONDS))
+            await self._runtime.sleep(min(seconds, COALESCE_SECONDS))
         return max(after, before)
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """More may have been noted: wake those whom it concerns."""
+        """Wake the watchers that the newly recorded changes affect."""
         while self._count:
-            found = self._namespace.changes_after(self._seen, MAX_LOOKED_AT, as_kept=True)
+            found = self._namespace.changes_after(self._seen, MAX_SCANNED, as_kept=True)
             for change in found:
                 self._seen = change.number
-                for path in [*self._concerned(change)]:
+                for path in [*self._affected_paths(change)]:
                     self._wake(path, change.number - 1)
-            if len(found) < MAX_LOOKED_AT:
+            if len(found) < MAX_SCANNED:
                 return
 
-    def _concerned(self, change: Change) -> Iterator[str]:
-        """The paths that are watched, of those that :func:`concerns` names."""
+    def _affected_paths(self, change: Change) -> Iterator[str]:
+        """Yield the paths whose watchers `change` affects, consistently with :func:`concerns`."""
         yield ""
         for path in {change.path: None, change.source: None}:
             while path:
                 yield path
                 path = path.rpartition("/")[0] or ("/" if path != "/" else "")
         for folder in carried(change):
-            yield from (path for path in self._waiting if is_within(path, folder))
+            yield from (path for path in self._watchers if is_within(path, folder))
 
     def _wake(self, path: str, before: int) -> None:
-        for one in [*self._waiting.get(path, ())]:
+        for one in [*self._watchers.get(path, ())]:
             if not one.woken.called:
                 one.woken.callback(before)
 
     def end(self) -> None:
-        """This head leads no more: those who wait ask the next one."""
+        """Wake all watchers at the end of the term, so that they reconnect to the next leader."""
         self._ended = True
-        for path in [*self._waiting]:
+        for path in [*self._watchers]:
             self._wake(path, 0)

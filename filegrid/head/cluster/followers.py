@@ -1,4 +1,4 @@
-"""The heads beside the one that leads: which of them vote, how they are, and who leads next."""
+"""The leader's management of the other heads: voter changes, leadership transfer and status."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from filegrid.head.log.commit_pipeline import Ledger
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.replication import Shipping
 from filegrid.head.log.upgrade import Upgrade
-from filegrid.head.servers.connectivity import joined
+from filegrid.head.servers.connectivity import count_joined
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, heir, next_voters
 from filegrid.head.state.view import View
@@ -28,18 +28,18 @@ from filegrid.protocol.wire.values_pb2 import AddHead
 from filegrid.runtime import Runtime
 
 HAND_OVER_SECONDS = 1.0
-"""How long changes wait for a head that is to lead and lacks the end of the log."""
+"""How long changes are paused while the next leader receives the end of the log."""
 
-LOOK_SECONDS = 0.01
+POLL_SECONDS = 0.01
 
 _log = Logger()
 
 
-class OtherHeads:
-    """Looks after them, for a leader.
+class Followers:
+    """Manages the other heads on behalf of the leader.
 
-    :param address: of this head, whose certificate expires at `certificate_expires_ms`.
-    :param need_lead: raises NotLeader where this head leads no more.
+    :param address: the address of this head, whose certificate expires at `certificate_expires_ms`.
+    :param need_lead: raises NotLeader if this head is no longer the leader.
     """
 
     def __init__(
@@ -72,22 +72,24 @@ class OtherHeads:
         self._need_lead = need_lead
 
     def meet(self) -> None:
-        """Ship the log to every head that can be reached, and to all voters."""
+        """Replicate the log to all voters and to every other reachable head."""
         linked = {member for member, _ in self._council.linked()}
         self._council.admit(linked)
         self._shipping.serve(linked | self._log.voters)
 
     @property
     def lack_room(self) -> bool:
-        """Whether too few of all that vote have room for more names."""
+        """Whether too few voters have the free disk space to create more files."""
         return self._shipping.lacks_room(self._disk_space.is_short)
 
-    # Who votes.
+    # Voter changes.
 
-    async def keep_voters(self) -> None:
-        """One step towards the heads that are to vote, safe as
-        :mod:`filegrid.head.state.membership` argues. None is begun before the one before is
-        committed (R7)."""
+    async def reconcile_voters(self) -> None:
+        """Add or remove one voter, to approach the desired membership.
+
+        A change starts only after the previous one is committed (R7).
+        :mod:`filegrid.head.state.membership` explains why this is safe.
+        """
         await self._record_addresses()
         if self._log.configuration_index > self._log.commit_index:
             return
@@ -99,7 +101,7 @@ class OtherHeads:
         )
         if following is not None:
             _log.info(
-                "the heads that vote are to be {voters}",
+                "changing the voting heads to {voters}",
                 voters=", ".join(one.name for one in sorted(following)),
             )
             assert len(voters ^ following) == 1, (voters, following)
@@ -112,7 +114,11 @@ class OtherHeads:
             try:
                 await self.hand_over(target)
             except GridError as error:
-                _log.warn("a head that is to be removed still leads: {error}", error=error)
+                _log.warn(
+                    "could not transfer leadership away from this head, which is being removed: "
+                    "{error}",
+                    error=error,
+                )
 
     async def _record_addresses(self) -> None:
         """Log the address of a head that has returned after a restore, so that all learn it."""
@@ -124,7 +130,11 @@ class OtherHeads:
                 try:
                     await self._ledger.propose(journal.Command(add_head=change))
                 except GridError as error:
-                    _log.warn("could not log where {name} is: {error}", name=head.name, error=error)
+                    _log.warn(
+                        "could not record the address of {name}: {error}",
+                        name=head.name,
+                        error=error,
+                    )
                 return  # the next call sees removals that were logged meanwhile
 
     def _is_ready(self, member: Member) -> bool:
@@ -140,46 +150,56 @@ class OtherHeads:
         try:
             await self._ledger.propose(journal.Command(configure=change))
         except GridError as error:
-            _log.warn("the voters stay as they are for now: {error}", error=error)
+            _log.warn("could not change the voting heads: {error}", error=error)
 
     def _removed(self) -> set[str]:
-        """Names of heads that are to have no vote."""
+        """Return the names of the heads that were removed or are being removed."""
         return {one.name for one in self._namespace.heads() if not one.wanted}
 
-    # Who leads next.
+    # Leadership transfer.
 
     async def hand_over(self, target: Member) -> None:
-        """Let another head lead, once it has all of the log: changes wait meanwhile.
+        """Transfer leadership to `target` once it has the whole log. Changes are paused meanwhile.
 
-        :raises InvalidRequest: where it has no vote or cannot be reached.
-        :raises Unavailable: where it does not get the end of the log in time; this head leads on.
-        :raises NotLeader: where this head leads no more.
+        :raises InvalidRequest: if the target is not a voter or is unreachable.
+        :raises Unavailable: if the target does not catch up in time. This head remains the leader.
+        :raises NotLeader: if this head is no longer the leader.
         """
         if target not in self._log.voters or self._council.link_to(target) is None:
-            raise InvalidRequest("this head cannot lead now", target.name)
+            raise InvalidRequest(
+                "this head cannot become the leader because it has no vote or is unreachable",
+                target.name,
+            )
         if self._log.last_index - self._shipping.matched(target) > CAUGHT_UP_ENTRIES:
-            raise Unavailable("it is far behind", target.name, advice="it catches up by itself")
+            raise Unavailable(
+                "this head's log is too far behind for it to become the leader",
+                target.name,
+                advice="try again when it has caught up",
+            )
         self._ledger.pause()
         try:
-            await self._ship_the_end(target)
-            self._need_lead()  # or it would be another term of this head that ends
-        except (GridError, CancelledError):  # whoever asked may be gone; the term goes on
+            await self._await_catch_up(target)
+            self._need_lead()  # otherwise this could end a later term of this head
+        except (GridError, CancelledError):  # the caller may have gone, but the term continues
             self._ledger.resume()
             raise
         self._council.hand_over(target)
 
-    async def _ship_the_end(self, target: Member) -> None:
+    async def _await_catch_up(self, target: Member) -> None:
         deadline_at = self._runtime.clock.seconds() + HAND_OVER_SECONDS
         while self._shipping.matched(target) < self._log.last_index:
             if self._runtime.clock.seconds() > deadline_at:
-                raise Unavailable("it does not get the end of the log", target.name)
-            await self._runtime.sleep(LOOK_SECONDS)
+                raise Unavailable("this head did not catch up with the log in time", target.name)
+            await self._runtime.sleep(POLL_SECONDS)
 
-    # What people are told.
+    # Status reporting.
 
     def status(self) -> list[wire.HeadStatus]:
-        """Every head that votes or can be reached. One that could not lead now counts as down:
-        without a vote, silent, or not joined by most chunk servers."""
+        """Return the status of every head that votes or is reachable.
+
+        A head that could not take over counts as down: it has no vote, is silent, or has been
+        joined by fewer than half of the chunk servers.
+        """
         heads = {
             self._council.me.name: wire.HeadStatus(
                 name=self._council.me.name,
@@ -198,8 +218,8 @@ class OtherHeads:
             stands_by = member in voters and not self._council.is_silent(member)
             link = self._council.link_to(member)
             if link is not None:
-                servers, of = joined(self._roster, link)
-                stands_by = stands_by and 2 * servers >= of
+                servers, total = count_joined(self._roster, link)
+                stands_by = stands_by and 2 * servers >= total
             heads[member.name] = wire.HeadStatus(
                 name=member.name,
                 address=str(address),
@@ -214,14 +234,14 @@ class OtherHeads:
         return [heads[name] for name in sorted(heads)]
 
     def lacking(self) -> dict[str, str]:
-        """What heads lack of the chunk servers, by name; without these they could not lead well."""
+        """Return a reason for each voting head that some live chunk servers have not joined."""
         lacking = {}
         for member, _ in self._council.linked():
             link = self._council.link_to(member)
             if member in self._log.voters and link is not None:
-                servers, of = joined(self._roster, link)
-                if servers < of:
-                    lacking[member.name] = f"{servers} of {of} chunk servers have joined it"
+                servers, total = count_joined(self._roster, link)
+                if servers < total:
+                    lacking[member.name] = f"only {servers} of {total} chunk servers have joined it"
         return lacking
 
     def missing(self) -> Iterator[str]:
@@ -231,41 +251,45 @@ class OtherHeads:
         for head in self._namespace.heads():
             if head.wanted and head.name not in present:
                 fact = (
-                    "was added and has no vote" if head.address else "is missing since the restore"
+                    "was added but has no vote yet"
+                    if head.address
+                    else "has been missing since the restore"
                 )
                 yield (f"{head.name} {fact}: start it, or run 'filegrid heads remove {head.name}'")
 
     def certificate_expiries(self) -> list[tuple[str, int]]:
-        """When those of all heads expire, in milliseconds since 1970; 0 where unknown."""
+        """Return each head's name and certificate expiry, in Unix milliseconds or 0 if unknown."""
         own = self._council.me.name, self._certificate_expires_ms()
         return [own, *self._shipping.certificate_expiries()]
 
     def warnings(self) -> Iterator[str]:
-        """What operators should know of them."""
+        """Yield the status warnings about the other heads."""
         unable = self._upgrade.unable()
         explained = self._removed() | unable.keys()
         for member, _ in self._council.linked():
             if member not in self._log.voters and member.name not in explained:
                 yield f"{member.name} is catching up and has no vote yet"
-        yield from self._changing()
-        yield from (f"{name} gets nothing of the log: {why}" for name, why in unable.items())
+        yield from self._membership_warnings()
+        yield from (
+            f"the log cannot be replicated to {name}: {why}" for name, why in unable.items()
+        )
 
-    def _changing(self) -> Iterator[str]:
+    def _membership_warnings(self) -> Iterator[str]:
         voters, removed = {one.name for one in self._log.voters}, self._removed()
         linked = {member.name for member, _ in self._council.linked()}
         for name in sorted(removed):
             if name in voters:
-                yield f"{name} is being removed: that waits until the other heads can decide alone"
+                yield f"{name} will be removed as soon as the other heads have a quorum without it"
             elif name in linked:
-                yield f"{name} was removed and still runs: stop it"
+                yield f"{name} was removed but is still running: stop it"
         for one in self._namespace.heads():
             if not one.wanted or one.name in voters:
                 continue
             if one.name not in linked:
                 if one.address:
-                    yield f"{one.name} was added and cannot be reached at {one.address}"
+                    yield f"{one.name} was added but cannot be reached at {one.address}"
             elif away := sorted(voters - linked - {self._council.me.name}):
                 yield (
-                    f"{one.name} was added and gets no vote before {', '.join(away)} can be"
-                    " reached, or is removed"
+                    f"{one.name} was added but cannot become a voter while other heads are "
+                    f"unreachable: start or remove {', '.join(away)}"
                 )

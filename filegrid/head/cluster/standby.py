@@ -1,4 +1,4 @@
-"""What a head does while it does not lead: follow, answer for the leader, and ask to lead."""
+"""The standby role: follow the leader's log, forward status requests, and claim leadership."""
 
 from __future__ import annotations
 
@@ -33,7 +33,9 @@ _log = Logger()
 
 
 class Standby:
-    """There is one as long as the head runs, also while it leads itself."""
+    """The standby role of a head. It exists for the life of the process, even while the head
+    leads.
+    """
 
     def __init__(
         self,
@@ -63,13 +65,13 @@ class Standby:
         self._receiver = StateReceiver(runtime, folder, log, namespace)
         self._preference = Preference()
 
-    # What the leader sends.
+    # Requests from the leader.
 
     @answers(HEADS, wire.AppendEntries)
     async def append_entries(self, caller: Caller, request: wire.AppendEntries) -> wire.Appended:
         sender = incarnate(caller.link)
         self._rollback.hear(caller.link, Facts(log_index=request.held_index, epoch=request.epoch))
-        # A link that is lost takes its calls back; what is being written goes on all the same.
+        # Losing the link cancels its calls, but a write in progress must complete.
         answer = await shielded(
             self._log.follow(request, lambda: self._council.obeys(sender, request.epoch))
         )
@@ -86,27 +88,27 @@ class Standby:
             self._receiver.take(request, lambda: self._council.obeys(sender, request.epoch))
         )
 
-    # What others ask.
+    # Requests from clients.
 
     def refusal(self) -> NotLeader:
-        """Of what only a leader answers; it says who leads."""
+        """Return the error for a request that only the leader serves, with the leader's address."""
         leader = self._council.leader
-        where = f"; {leader.name} does" if leader is not None else ""
+        where = f"; the leader is {leader.name}" if leader is not None else ""
         return NotLeader(
-            f"this head does not lead{where}",
+            f"this head is not the leader{where}",
             self._identity.name,
             leader=self._council.leader_address,
         )
 
     async def get_status(self, caller: Caller, request: Message) -> Message:
-        """The leader's word, where it can be reached; else what is known here."""
+        """Return the leader's status if it is reachable, or else this head's own view."""
         leader = self._council.leader
         link = self._council.link_to(leader) if leader is not None else None
         if link is not None and caller.peer.role is not Role.HEAD:
             try:
                 return await link.call(request, head_pb2.Status, timeout_seconds=FORWARD_SECONDS)
             except GridError as error:
-                _log.info("the leader did not tell the status: {error}", error=error)
+                _log.info("could not get the status from the leader: {error}", error=error)
         return self._leaderless_status()
 
     def _leaderless_status(self) -> head_pb2.Status:
@@ -117,7 +119,10 @@ class Standby:
             grid_id=self._identity.grid_id,
             epoch=registers.applied_epoch,
             condition="red",
-            because=["no head leads: nothing can be changed, and what is there is not known"],
+            because=[
+                "there is no leader, so no changes are possible and the state of the data is "
+                "unknown"
+            ],
             heads=[
                 head_pb2.HeadStatus(
                     name=member.name,
@@ -139,26 +144,28 @@ class Standby:
             files=counts.files,
             bytes=counts.bytes,
             rights=head_pb2.RightsStatus(grants=self._namespace.grants()),
-            warnings=["no head leads: nothing can be changed, and counts are not kept"],
+            warnings=[
+                "there is no leader: no changes are possible, and the counts may be out of date"
+            ],
         )
 
-    # By itself.
+    # Periodic work.
 
     def claim(self) -> None:
-        """Ask for the lead, where this head is preferred and has been ready for long enough."""
+        """Request leadership if this head is preferred and has been caught up for long enough."""
         if not self._settings.election.priority:
             return
         leader, log = self._council.leader, self._log
         follows = leader not in (None, self._council.me)
-        lacks = log.commit_index - log.applied_index  # as far as the leader has told
+        lag = log.commit_index - log.applied_index  # by the leader's last reported commit index
         if self._preference.asks(
-            steady=follows and lacks <= CAUGHT_UP_ENTRIES,
-            lost=self._lost,
+            steady=follows and lag <= CAUGHT_UP_ENTRIES,
+            lost=self._recent_losses,
             now=self._runtime.clock.seconds(),
         ):
             self._council.handle(Claim())
 
-    def _lost(self) -> int:
-        """How often this head lost the lead of late, as the log has noted it."""
+    def _recent_losses(self) -> int:
+        """Return how often this head has recently lost leadership, according to the log."""
         elections = self._namespace.elections()
         return losses(elections, self._identity.name, self._runtime.wall_seconds())

@@ -1,4 +1,4 @@
-"""The health nodes, as this head hears them: what they hold of the leader, and their verdicts."""
+"""Track the health nodes' opinions of the leader, and act on their verdicts."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from filegrid.protocol.wire import health_pb2 as wire
 from filegrid.runtime import Runtime
 
 MAX_VERDICTS = 5
-"""Shown in the status; the health nodes keep more."""
+"""The number of verdicts shown in the status. The health nodes keep more."""
 
 MAX_EVENTS = 1000
 
 EVENTS_SECONDS = 2.0
-"""A health node that does not tell its events in this time is left out."""
+"""The timeout for fetching a health node's events, after which they are omitted."""
 
 _log = Logger()
 
@@ -41,10 +41,10 @@ class _HealthNode:
 
 
 class HealthVerdicts:
-    """A verdict is heeded only where the opinions that came here are a majority's too.
+    """Acts on a verdict only if a majority of the health nodes have reported that opinion directly.
 
-    :param peers: the health nodes, as configured.
-    :param probed: what this head says of itself, from memory.
+    :param peers: the configured health nodes.
+    :param probed: returns this head's response to a probe, without touching the disk.
     """
 
     def __init__(
@@ -61,18 +61,18 @@ class HealthVerdicts:
         self._opinions = Opinions(self._peers)
         self._health_nodes: dict[str, _HealthNode] = {}
         self._verdicts = Chronicle(most=MAX_VERDICTS)
-        self._heeded: tuple[Member, int, int] | None = None
+        self._acted_on: tuple[Member, int, int] | None = None
 
-    # What the health nodes say and ask.
+    # Probes from the health nodes.
 
     @answers(HEALTH_NODES, wire.Probe)
     async def probe(self, caller: Caller, request: wire.Probe) -> wire.Probed:
         name, now = caller.peer.name, self._runtime.clock.seconds()
         if name not in self._peers:
             raise NotPermitted(
-                "this health node is not one of those that are configured",
+                "this health node is not in the head's configuration",
                 name,
-                advice="name it in node.health of every head and health node",
+                advice="add it to node.health on every head and health node",
             )
         self._health_nodes[name] = _HealthNode(caller.link, now, request)
         opinion = Opinion.from_wire(request.opinion) if request.HasField("opinion") else None
@@ -80,7 +80,7 @@ class HealthVerdicts:
         if request.HasField("verdict"):
             self._verdicts.add(request.verdict)
             if request.verdict_stands:
-                self._weigh(request.verdict, now)
+                self._consider(request.verdict, now)
         return self._probed()
 
     def link_down(self, link: Link) -> None:
@@ -89,11 +89,11 @@ class HealthVerdicts:
             del self._health_nodes[link.peer.name]
             self._opinions.hold(link.peer.name, None, self._runtime.clock.seconds())
 
-    def _weigh(self, verdict: wire.Event, now: float) -> None:
-        """Act on a verdict about the leader and the epoch of now; once on each."""
+    def _consider(self, verdict: wire.Event, now: float) -> None:
+        """Act on a verdict, at most once, if it concerns the current leader and epoch."""
         leadership = Member(verdict.node, verdict.incarnation), verdict.epoch
-        heeded = (*leadership, verdict.at_ms)
-        if heeded == self._heeded or leadership != (
+        verdict_key = (*leadership, verdict.at_ms)
+        if verdict_key == self._acted_on or leadership != (
             self._council.leader,
             self._council.leader_epoch,
         ):
@@ -101,26 +101,26 @@ class HealthVerdicts:
         against = self._opinions.against(*leadership, now)
         if not self._opinions.is_majority(against):
             return
-        self._heeded = heeded
+        self._acted_on = verdict_key
         _log.warn(
-            "{leader} is unfit to lead epoch {epoch}, say the health nodes: {evidence}",
+            "the health nodes declared {leader} unfit to lead epoch {epoch}: {evidence}",
             leader=leadership[0],
             epoch=verdict.epoch,
             evidence="; ".join(f"{name}: {text}" for name, text in against.items()),
         )
         self._council.handle(Suspect(*leadership))
 
-    # What users ask.
+    # Status reporting.
 
     def members(self) -> list[head_pb2.HealthStatus]:
-        """Every configured health node, whether it can be reached or not."""
+        """Return the status of every configured health node, reachable or not."""
         now = self._runtime.clock.seconds()
         heard = {
             name: health_node
             for name, health_node in self._health_nodes.items()
             if now - health_node.heard_at <= FRESH_SECONDS
         }
-        # One that was paused may take itself for the coordinator for a while.
+        # A node that was paused may briefly still believe that it is the coordinator.
         claims = [name for name, health_node in heard.items() if health_node.probe.coordinates]
         roles = dict.fromkeys(heard, "member")
         if claims:
@@ -140,29 +140,29 @@ class HealthVerdicts:
 
     @property
     def verdicts(self) -> list[wire.Event]:
-        """The last ones that this head has heard of."""
+        """The most recent verdicts that this head has received."""
         return self._verdicts.events
 
     def certificate_expiries(self) -> list[tuple[str, int]]:
-        """When the health nodes' certificates expire, in milliseconds since 1970."""
+        """Return each health node's name and certificate expiry, in Unix milliseconds."""
         return [
             (name, one.probe.certificate_expires_ms) for name, one in self._health_nodes.items()
         ]
 
     async def get_events(self, caller: Caller, request: wire.GetEvents) -> wire.Events:
-        """What all health nodes keep together, and this head remembers."""
+        """Return the events of all health nodes, merged with this head's verdicts."""
         links = [
             health_node.link
             for health_node in self._health_nodes.values()
             if health_node.link.alive
         ]
-        told = [one for one in await gather(_ask(link, request) for link in links) if one]
-        noted = [*self.verdicts, *(event for one in told for event in one.events)]
-        # Each noted an election when it saw it: the first note is the nearest to the truth.
-        noted.sort(key=lambda one: one.at_ms)
+        responses = [one for one in await gather(_ask(link, request) for link in links) if one]
+        merged = [*self.verdicts, *(event for one in responses for event in one.events)]
+        # Each node timestamps an election when it notices it, so the earliest is the most accurate.
+        merged.sort(key=lambda one: one.at_ms)
         return wire.Events(
-            events=Chronicle(noted, most=MAX_EVENTS).events,
-            incomplete=len(told) < len(self._peers),
+            events=Chronicle(merged, most=MAX_EVENTS).events,
+            incomplete=len(responses) < len(self._peers),
         )
 
 
@@ -170,5 +170,5 @@ async def _ask(link: Link, request: wire.GetEvents) -> wire.Events | None:
     try:
         return await link.call(request, wire.Events, timeout_seconds=EVENTS_SECONDS)
     except GridError as error:
-        _log.info("{peer} did not tell its events: {error}", peer=link.peer, error=error)
+        _log.info("could not get the events of {peer}: {error}", peer=link.peer, error=error)
         return None

@@ -19,7 +19,7 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.servers.deficits import Held
+from filegrid.head.servers.deficits import DrainBacklog
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Tell
@@ -216,7 +216,7 @@ class Drain(Worker):
         writers = self._roster[name].load.writers
         return Left(uploads=self._uploads(name, most=MAX_UPLOADS) + writers)
 
-    def _held(self, name: str) -> tuple[Held, Held]:
+    def _held(self, name: str) -> tuple[DrainBacklog, DrainBacklog]:
         """What is on a server that leaves, and not elsewhere as often as wanted."""
         return self._redundancy.moves.held(name), self._redundancy.deficits.held(name)
 

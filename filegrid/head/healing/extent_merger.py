@@ -22,7 +22,7 @@ from twisted.logger import Logger
 from filegrid.errors import Cancelled, ContentCollected, GridError, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.servers.server import Server
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
@@ -143,7 +143,7 @@ class Wholes(Worker):
         index = found.chunk_index
         return chunks._replace(content_id=found.content_id, first=index, end=index + 1)
 
-    async def _make_whole(self, deposit: Deposit, chunks: _Range) -> None:
+    async def _make_whole(self, deposit: InternalSession, chunks: _Range) -> None:
         first, more = chunks.first, True
         while more and (chunks.end is None or first < chunks.end):
             limit = PAGE_CHUNKS if chunks.end is None else chunks.end - first
@@ -156,7 +156,9 @@ class Wholes(Worker):
                     await self._replace(deposit, chunks.content_id, index, chunk)
             first += len(page)
 
-    async def _replace(self, deposit: Deposit, content_id: bytes, index: int, chunk: Chunk) -> None:
+    async def _replace(
+        self, deposit: InternalSession, content_id: bytes, index: int, chunk: Chunk
+    ) -> None:
         """Store the chunk as one, and have the namespace name that.
 
         :raises GridError: why it could not be done.

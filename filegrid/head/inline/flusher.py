@@ -18,7 +18,7 @@ from twisted.logger import Logger
 from filegrid.config.settings import Grid
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.state.commands import MAX_SETTLED
 from filegrid.head.state.inline_view import Waiting
 from filegrid.head.state.redundancy_scheme import decode_scheme
@@ -238,7 +238,7 @@ class Settling(Worker):
                 page, places = places[:MAX_SETTLED], places[MAX_SETTLED:]
             yield self._namespace.waiting(page)
 
-    async def _settle(self, deposit: Deposit, page: Sequence[Waiting]) -> None:
+    async def _settle(self, deposit: InternalSession, page: Sequence[Waiting]) -> None:
         """Store these, and have the log name the chunks.
 
         :raises GridError: where not all could be stored; those that could be are settled.
@@ -285,7 +285,7 @@ class Settling(Worker):
 class _Parcel:
     """Chunks that go to the same servers, each under a new id (R15)."""
 
-    def __init__(self, deposit: Deposit, waiting: Sequence[Waiting]) -> None:
+    def __init__(self, deposit: InternalSession, waiting: Sequence[Waiting]) -> None:
         self.waiting = waiting
         self.body = memoryview(b"".join([one.data for one in waiting]))
         self.request = StoreChunks()

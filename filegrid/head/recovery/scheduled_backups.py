@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from filegrid.errors import Cancelled, GridError
 from filegrid.head.recovery.backups import Backup, Backups
 from filegrid.head.servers.chunk_writer import ChunkWriter
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.head.state.view import View
 from filegrid.head.worker import Worker
@@ -150,7 +150,7 @@ class ScheduledBackups(Worker):
             raise
         await self._end(deposit, [one for one in tried if one not in kept])
 
-    async def _end(self, deposit: Deposit, in_vain: list[ChunkId]) -> None:
+    async def _end(self, deposit: InternalSession, in_vain: list[ChunkId]) -> None:
         """What was written in vain goes at once: it may be as much as all of the metadata."""
         await deposit.close()
         if in_vain:
@@ -158,7 +158,7 @@ class ScheduledBackups(Worker):
             await self._take_back(in_vain)
 
     async def _publish(
-        self, deposit: Deposit, backup: Backup, tried: list[ChunkId]
+        self, deposit: InternalSession, backup: Backup, tried: list[ChunkId]
     ) -> set[ChunkId]:
         """Returns the chunks that it has now."""
         chunk_bytes = max(self._chunk_bytes, MIN_CHUNK_BYTES)
@@ -193,7 +193,7 @@ class ScheduledBackups(Worker):
 
     async def _store_chunk(
         self,
-        deposit: Deposit,
+        deposit: InternalSession,
         origin: chunk_pb2.ChunkOrigin,
         backup: Backup,
         start: int,

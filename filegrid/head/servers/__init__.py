@@ -1,1 +1,1 @@
-"""The chunk servers as a head sees them: who is there, what they hold, and what that lacks."""
+"""A head's view of the chunk servers: liveness, replica locations and missing replicas."""

@@ -1,4 +1,4 @@
-"""Which chunk servers take chunks, and how much more."""
+"""Determine which chunk servers accept writes, and how much free space they have."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from filegrid.head.servers.roster import Roster
 
 
 class Capacity:
-    """By what the servers said last."""
+    """Capacity queries, based on each server's latest heartbeat."""
 
     def __init__(self, roster: Roster, registry: Registry) -> None:
         self._roster = roster
         self._registry = registry
 
     def use(self) -> dict[str, float]:
-        """How full every server is with chunks, as a fraction of what it has room for."""
+        """Return the fraction of each server's usable space that chunks occupy."""
         return {
             server.name: server.load.held_bytes
             / max(1, server.load.held_bytes + server.load.free_bytes)
@@ -29,15 +29,15 @@ class Capacity:
     def is_full(
         self, chunk_bytes: int, count: int, coming: Mapping[str, int] = MappingProxyType({})
     ) -> bool:
-        """Whether fewer than `count` servers have room for a chunk, of those that are to stay.
+        """Return whether fewer than `count` servers have space for a chunk, ignoring drained ones.
 
-        Whoever is away, or slow, or has not reported to this head, is not full for that: it has
-        what it said last, and room where it said nothing. Nor is one that cannot be written to.
+        A server that is down or slow keeps its last reported free space. One that has never
+        reported, or is not writable, does not count as full.
 
-        :param coming: bytes that each of them is about to get back.
+        :param coming: the bytes that each server is about to reclaim.
         """
         staying = [server for server in self._roster if server.name not in self._registry.leaving]
-        roomy = sum(
+        with_space = sum(
             not server.load.writable
             or has_room(
                 server.load.free_bytes + coming.get(server.name, 0) - chunk_bytes,
@@ -45,17 +45,21 @@ class Capacity:
             )
             for server in staying
         )
-        return roomy < min(count, len(staying))
+        return with_space < min(count, len(staying))
 
     def lacks_racks(self, chunk_bytes: int) -> str:
-        """Why chunks cannot be spread over racks; empty where they can be."""
-        roomy = {one.rack for one in self.candidates() if one.has_room(chunk_bytes)}
-        return "" if len(roomy) > 1 else "no second rack has a chunk server that takes chunks"
+        """Return why chunks cannot be spread across racks, or "" if they can."""
+        with_space = {one.rack for one in self.candidates() if one.has_room(chunk_bytes)}
+        return (
+            ""
+            if len(with_space) > 1
+            else "no second rack has a writable chunk server with free space"
+        )
 
     def candidates(self, *, suspect: bool = False) -> list[Candidate]:
-        """The servers that may get new chunks.
+        """Return the servers that can accept new chunks.
 
-        :param suspect: instead of them those that may where there are too few of them.
+        :param suspect: return the suspect servers instead, which are used only as a last resort.
         """
         return [
             Candidate(

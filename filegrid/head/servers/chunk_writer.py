@@ -11,7 +11,7 @@ from typing import TypeAlias
 
 from filegrid.errors import Cancelled, GridError, IntegrityError, NoSpace, Unavailable
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.levels import Level, supported_level
@@ -51,7 +51,7 @@ class ChunkWriter:
         pool: DataPool,
         *,
         min_replicas: int,
-        new_session: Callable[[], Deposit],
+        new_session: Callable[[], InternalSession],
     ) -> None:
         self._runtime = runtime
         self._roster = fleet.roster
@@ -61,7 +61,7 @@ class ChunkWriter:
         self._new_session = new_session
         self._avoided_until: dict[str, float] = {}
 
-    async def open_session(self) -> Deposit:
+    async def open_session(self) -> InternalSession:
         """Open a session, which issues chunk ids and publishes the chunks. The caller closes it."""
         session = self._new_session()
         await session.open()
@@ -69,7 +69,7 @@ class ChunkWriter:
 
     async def write(
         self,
-        session: Deposit,
+        session: InternalSession,
         scheme: RedundancyScheme,
         origin: ChunkOrigin,
         length: int,

@@ -1,11 +1,13 @@
-"""Which head hears the chunk servers: a leader that does not gives way to one that does.
+"""Transfer leadership away from a head that has lost contact with the chunk servers.
 
-One that is cut off from them alone has a log that moves, and holds the lease; but nothing can be
-written or healed under it. So once it has lost most of them it asks the others which ones answer
-them, at that very moment, and hands the lead over, as an operator would, to the one that hears the
-most, where these are at least twice as many. Each such move doubles what is heard: so no two heads
-take turns, whatever parts of the servers they hear, and where all are dead nobody moves. Where ways
-come and go, each loss of the lead makes the head wait twice as long before it gives way again.
+A leader that is cut off only from the chunk servers keeps its lease and can commit, but nothing can
+be written or repaired. When it has lost most servers, it asks the other heads how many respond to
+them right now. It hands over to the head that reaches the most, provided that is at least twice as
+many.
+
+Each transfer doubles the number of reachable servers, so leadership cannot alternate between two
+heads, and it stays put if all servers are dead. If the network flaps, each loss of leadership
+doubles the time that a head waits before it hands over again.
 """
 
 from __future__ import annotations
@@ -29,49 +31,52 @@ from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Runtime
 
 HOLD_SECONDS = 1.0
-"""For so long most servers must be silent: a switch that starts anew is back soon."""
+"""How long most servers must be silent before a transfer. A rebooting switch soon returns."""
 
 MAX_HOLD_SECONDS = 16.0
-"""Whoever wants to write waits for it."""
+"""The upper limit of that delay, during which writes are blocked."""
 
-ANSWER_SECONDS = 1.0
-"""For a chunk server."""
+SERVER_TIMEOUT_SECONDS = 1.0
+"""The timeout for a chunk server's response."""
 
-TOLD_SECONDS = 2 * ANSWER_SECONDS
-"""For a head that has to ask them first."""
+HEAD_TIMEOUT_SECONDS = 2 * SERVER_TIMEOUT_SECONDS
+"""The timeout for another head's response, which includes querying its chunk servers."""
 
 _log = Logger()
 
 
-async def heard(roster: Roster) -> list[str]:
-    """The chunk servers that answer this head now, whatever their links look like."""
+async def responding_servers(roster: Roster) -> list[str]:
+    """Return the chunk servers that respond to this head now, whatever their links' state."""
     links = [server.link for server in roster if server.link is not None]
     return [name for name in await gather(map(_answering, links)) if name]
 
 
 async def _answering(link: Link) -> str:
-    """Its name, where it says anything: a short question that every release knows."""
+    """Return the server's name if it answers a small request that every release supports, or ""."""
     question = chunk_pb2.Inventory(limit=1)
     try:
-        await link.call(question, chunk_pb2.InventoryPage, timeout_seconds=ANSWER_SECONDS)
+        await link.call(question, chunk_pb2.InventoryPage, timeout_seconds=SERVER_TIMEOUT_SECONDS)
     except GridError:
         return ""
     return link.peer.name
 
 
-def joined(roster: Roster, link: Link) -> tuple[int, int]:
-    """How many of the live chunk servers have joined the head at the other end of a link, as it
-    runs now, and how many there are. Those of an earlier release do not say: they count."""
+def count_joined(roster: Roster, link: Link) -> tuple[int, int]:
+    """Return how many live chunk servers have joined the head at the other end of `link` since it
+    last started, and how many are live.
+
+    Servers of earlier releases do not report this, and count as joined.
+    """
     assert link.peer_hello is not None
     head = chunk_pb2.JoinedHead(name=link.peer.name, boot_count=link.peer_hello.boot_count)
     live = [one.load.heads for one in roster if roster.state(one.name) is State.LIVE]
     return sum(not heads or head in heads for heads in live), len(live)
 
 
-class Hearing(Worker):
-    """Of one term.
+class ConnectivityMonitor(Worker):
+    """Watches the leader's connectivity to the chunk servers during one term.
 
-    :param hand_over: lets another head lead.
+    :param hand_over: transfers leadership to another head.
     """
 
     def __init__(
@@ -87,35 +92,35 @@ class Hearing(Worker):
         self._roster = roster
         self._namespace = namespace
         self._hand_over = hand_over
-        self._deaf_since: float | None = None
-        self._tasks = Tasks("looking for a head that hears the chunk servers")
+        self._cut_off_since: float | None = None
+        self._tasks = Tasks("finding a head that can reach the chunk servers")
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
     def housekeep(self) -> None:
-        """Some times a second, while this head serves."""
+        """Start a transfer if most chunk servers have been unreachable for long enough."""
         now = self._runtime.clock.seconds()
-        if not self._is_deaf():
-            self._deaf_since = None
-        elif self._deaf_since is None:
-            self._deaf_since = now
-        elif now - self._deaf_since >= self._hold_seconds() and not len(self._tasks):
-            self._deaf_since = now  # where nobody hears more, ask again after as long
-            self._tasks.begin(self._give_way())
+        if not self._is_cut_off():
+            self._cut_off_since = None
+        elif self._cut_off_since is None:
+            self._cut_off_since = now
+        elif now - self._cut_off_since >= self._hold_seconds() and not len(self._tasks):
+            self._cut_off_since = now  # if no head is better, retry after the same delay
+            self._tasks.begin(self._hand_over_to_best())
 
-    async def need_ears(self, member: Member) -> None:
-        """:raises Unavailable: where that head would have to give way again."""
-        theirs = await self._heard_by(member)
-        if theirs is not None and 2 * theirs <= self._heard():
-            raise Unavailable("it does not hear the chunk servers", member.name)
+    async def require_connectivity(self, member: Member) -> None:
+        """Raise Unavailable if `member` reaches so few chunk servers that it would hand back."""
+        theirs = await self._reached_by(member)
+        if theirs is not None and 2 * theirs <= self._live_count():
+            raise Unavailable("this head can reach too few chunk servers", member.name)
 
-    def _is_deaf(self) -> bool:
-        """Whether most of the servers that should be here are not."""
+    def _is_cut_off(self) -> bool:
+        """Return whether most of the expected chunk servers are not live."""
         awaited = [one.name for one in self._roster if not self._roster.is_gone(one.name)]
-        return 2 * self._heard() < len(awaited)
+        return 2 * self._live_count() < len(awaited)
 
-    def _heard(self) -> int:
+    def _live_count(self) -> int:
         return sum(self._roster.state(one.name) is State.LIVE for one in self._roster)
 
     def _hold_seconds(self) -> float:
@@ -123,36 +128,45 @@ class Hearing(Worker):
         lost = losses(self._namespace.elections(), name, wall_seconds)
         return min(HOLD_SECONDS * 2.0**lost, MAX_HOLD_SECONDS)
 
-    async def _give_way(self) -> None:
+    async def _hand_over_to_best(self) -> None:
         members = [member for member, _ in self._council.linked()]
-        counts = await gather(map(self._heard_by, members))
+        counts = await gather(map(self._reached_by, members))
         most, best = max(
             ((count or 0, member) for count, member in zip(counts, members, strict=True)),
             default=(0, None),
         )
-        if best is None or most < 2 * self._heard() or not most or not self._is_deaf():
+        if best is None or most < 2 * self._live_count() or not most or not self._is_cut_off():
             return
         _log.warn(
-            "{head} hears {most} chunk servers, and this head {few}: it is to lead",
+            "transferring leadership to {head}, which reaches {most} chunk servers while this "
+            "head reaches {few}",
             head=best.name,
             most=most,
-            few=self._heard(),
+            few=self._live_count(),
         )
         try:
             await self._hand_over(best)
         except GridError as error:
-            _log.warn("{head} does not lead yet: {error}", head=best.name, error=error)
+            _log.warn(
+                "could not transfer leadership to {head}: {error}", head=best.name, error=error
+            )
 
-    async def _heard_by(self, member: Member) -> int | None:
-        """How many servers answer it; None where it does not say, as earlier releases."""
+    async def _reached_by(self, member: Member) -> int | None:
+        """Return how many servers respond to `member`, or None if unknown (as with old
+        releases).
+        """
         link = self._council.link_to(member)
         if link is None:
             return None
         try:
             answer = await link.call(
-                wire.HearServers(), wire.ServersHeard, timeout_seconds=TOLD_SECONDS
+                wire.HearServers(), wire.ServersHeard, timeout_seconds=HEAD_TIMEOUT_SECONDS
             )
         except GridError as error:
-            _log.info("{head} does not say whom it hears: {error}", head=member.name, error=error)
+            _log.info(
+                "could not ask {head} which chunk servers it reaches: {error}",
+                head=member.name,
+                error=error,
+            )
             return None
         return len(answer.servers)

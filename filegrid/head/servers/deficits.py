@@ -1,7 +1,7 @@
-"""Chunks that want replicas, the most urgent first.
+"""The repair queue: under-replicated chunks, ordered by urgency.
 
-The fewer replicas a chunk has left the more urgent it is; among those with equally many the fewer
-racks they lie on; then the longer it has waited.
+Chunks with fewer replicas come first, then those in fewer racks, then those that have waited
+longest.
 """
 
 from __future__ import annotations
@@ -15,30 +15,35 @@ from typing import NamedTuple, TypeAlias
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.model import ChunkId
 
-SETTLE_SECONDS = 2.0
-"""A chunk that was just published is short of replicas until all its servers have reported it; and
-a copy that failed is not tried again at once."""
+REPAIR_GRACE_SECONDS = 2.0
+"""The delay before repairing a new chunk, whose servers may not all have reported it yet, and
+before retrying a failed copy.
+"""
 
 SPREAD_SECONDS = 10.0
-"""Likewise of a chunk that has its replicas, all in one rack: there is time to see who returns."""
+"""The delay before spreading a fully replicated chunk that is in a single rack. It gives absent
+servers time to return.
+"""
 
-MAX_LOOKED_AT = 1000
-"""Of those that are equally urgent, to find the oldest: they are roughly in that order."""
+MAX_EXAMINED = 1000
+"""The number of equally urgent chunks examined to find the oldest. They are roughly in age
+order.
+"""
 
 Urgency: TypeAlias = tuple[int, int]
-"""How many replicas are left, and on how many racks: the smaller the more urgent."""
+"""The number of remaining replicas and of their racks. A smaller value is more urgent."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Deficit:
-    """A chunk with too few replicas on servers that are not dead and are to stay.
+    """A chunk with too few replicas on servers that are neither dead nor being drained.
 
-    :ivar holders: servers with a replica that counts.
-    :ivar leaving: servers with one that are being drained: good to read from, as long as they stay.
-    :ivar racks: on how many racks all these are.
-    :ivar since: when the head first saw it so.
-    :ivar ready_at: from when it may be repaired.
-    :ivar to_other_rack: whether only a replica in a rack that has none is of use.
+    :ivar holders: the servers whose replicas count.
+    :ivar leaving: draining servers with a replica, which can still serve as a source.
+    :ivar racks: the number of racks that these servers are in.
+    :ivar since: when the head first noticed the deficit.
+    :ivar ready_at: the earliest time at which it may be repaired.
+    :ivar to_other_rack: whether the new replica must go to a rack that has none.
     """
 
     record: ChunkRecord
@@ -55,12 +60,12 @@ class Deficit:
 
     @property
     def short(self) -> bool:
-        """Whether replicas are missing now, not only once a drained server is gone."""
+        """Whether replicas are missing even when those on draining servers are counted."""
         return len(self.sources) < self.record.scheme.replicas
 
     @property
     def critical(self) -> bool:
-        """Whether the next loss is one for good, and need not be."""
+        """Whether one more failure would lose a chunk that should have had redundancy."""
         return self.record.scheme.is_critical(len(self.sources))
 
     @property
@@ -68,8 +73,8 @@ class Deficit:
         return len(self.sources), self.racks
 
 
-class Held(NamedTuple):
-    """Chunks on a server that is to leave; `wanting`: the most replicas that one of them wants."""
+class DrainBacklog(NamedTuple):
+    """The chunks left on a draining server. `wanting` is their highest replication factor."""
 
     chunks: int
     bytes: int
@@ -77,15 +82,15 @@ class Held(NamedTuple):
 
 
 class Deficits(Mapping[ChunkId, Deficit]):
-    """Deficits by chunk; iterates from the most urgent to the least.
+    """Deficits by chunk id, iterated from the most urgent to the least.
 
-    :ivar bytes: in one replica of each.
+    :ivar bytes: the total size of the chunks, counting each once.
     """
 
     def __init__(self) -> None:
         self._by_urgency: dict[Urgency, dict[ChunkId, Deficit]] = {}
         self._urgency: dict[ChunkId, Urgency] = {}
-        self._leaving: defaultdict[str, Counter[int]] = defaultdict(Counter)  # by replicas wanted
+        self._leaving: defaultdict[str, Counter[int]] = defaultdict(Counter)  # by replica count
         self._leaving_bytes: Counter[str] = Counter()
         self.bytes = 0
 
@@ -103,34 +108,37 @@ class Deficits(Mapping[ChunkId, Deficit]):
             yield from self._by_urgency[urgency]
 
     def by_urgency(self) -> Iterator[Deficit]:
-        """As :meth:`values`, and several times faster; nothing may change meanwhile."""
+        """Iterate like :meth:`values`, but faster. The mapping must not change meanwhile."""
         for urgency in self._order():
             yield from self._by_urgency[urgency].values()
 
     def _order(self) -> list[Urgency]:
-        """What no server has any more comes last: nothing can be done for it, and there may be more
-        of it than a plan looks at."""
+        """Return the urgencies in repair order.
+
+        Chunks with no replica come last: they cannot be repaired, and could crowd everything else
+        out of a repair plan.
+        """
         return sorted(self._by_urgency, key=lambda urgency: (not urgency[0], urgency))
 
     def find(self, chunk_id: ChunkId) -> Deficit | None:
-        """As :meth:`get`, and several times faster."""
+        """Return a chunk's deficit or None, like :meth:`get` but several times faster."""
         urgency = self._urgency.get(chunk_id)
         return self._by_urgency[urgency][chunk_id] if urgency is not None else None
 
     def groups(self) -> Iterator[tuple[int, int, float]]:
-        """How many replicas are left, of how many chunks, and since when of the first of them."""
+        """Yield (replicas left, number of chunks, time of the oldest deficit) for each group."""
         for left, same in groupby(sorted(self._by_urgency), key=lambda urgency: urgency[0]):
             waiting = [self._by_urgency[urgency] for urgency in same]
-            first = (one for group in waiting for one in islice(group.values(), MAX_LOOKED_AT))
+            first = (one for group in waiting for one in islice(group.values(), MAX_EXAMINED))
             yield left, sum(map(len, waiting)), min(one.since for one in first)
 
-    def held(self, name: str) -> Held:
-        """What a server has that is to leave: known at once, though there may be millions."""
+    def held(self, name: str) -> DrainBacklog:
+        """Return the totals for a draining server, without iterating over its chunks."""
         wanted = +self._leaving[name]
-        return Held(wanted.total(), self._leaving_bytes[name], max(wanted, default=0))
+        return DrainBacklog(wanted.total(), self._leaving_bytes[name], max(wanted, default=0))
 
     def put(self, deficit: Deficit) -> None:
-        """Add it, or say how it is now; its place changes only with its urgency."""
+        """Add or update a deficit. It keeps its position unless its urgency changes."""
         chunk_id, urgency = deficit.record.chunk.id, deficit.urgency
         if self._urgency.get(chunk_id, urgency) != urgency:
             self.drop(chunk_id)
@@ -158,9 +166,11 @@ class Deficits(Mapping[ChunkId, Deficit]):
             self._leaving_bytes[name] += sign * length
 
     def postpone(self, chunk_id: ChunkId, now: float) -> None:
-        """A copy failed: others that are as urgent have their turn first."""
+        """Delay a chunk after a failed copy, and move it behind the equally urgent ones."""
         deficit = self.find(chunk_id)
         if deficit is not None:
             self.drop(chunk_id)
-            deficit.ready_at = now + (SPREAD_SECONDS if deficit.to_other_rack else SETTLE_SECONDS)
+            deficit.ready_at = now + (
+                SPREAD_SECONDS if deficit.to_other_rack else REPAIR_GRACE_SECONDS
+            )
             self.put(deficit)

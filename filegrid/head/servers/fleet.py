@@ -1,4 +1,4 @@
-"""The chunk servers of the grid, as a head sees them."""
+"""The objects that make up a head's view of the chunk servers."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ from filegrid.head.state.view import View
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
 
-_OF_SERVERS = frozenset({"register_server", "set_standing"})
-"""Commands of the log that change what is known of chunk servers."""
+_SERVER_COMMANDS = frozenset({"register_server", "set_standing"})
+"""The log commands that change the registry of chunk servers."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Fleet:
-    """What belongs together of them, for whoever heals, reports and answers.
+    """The chunk server state that repair, status and the request handlers share.
 
-    :ivar roster: who is there, how they are, and the links to them.
-    :ivar capacity: which of them take chunks, and how much more.
-    :ivar registry: what the log says of them: their racks, and who is to leave.
-    :ivar locations: which replicas they hold.
-    :ivar redundancy: what that lacks of what files want.
-    :ivar restraint: whether too many have vanished together to repair at once.
+    :ivar roster: the known servers, their liveness, and the links to them.
+    :ivar capacity: which servers accept writes, and their free space.
+    :ivar registry: the logged facts about servers: their racks, and which are being drained.
+    :ivar locations: the replicas that each server holds.
+    :ivar redundancy: the chunks with too few or too many replicas.
+    :ivar restraint: delays repair when many servers vanish at once.
     """
 
     roster: Roster
@@ -45,9 +45,9 @@ class Fleet:
     def of(
         cls, runtime: Runtime, settings: Settings, namespace: View, *, most_gap_seconds: float
     ) -> Fleet:
-        """What the log knows of them; all else they are about to report.
+        """Create a fleet from the logged servers. Everything else comes from their reports.
 
-        :param most_gap_seconds: as for :class:`.liveness.Liveness`.
+        :param most_gap_seconds: passed to :class:`.liveness.Liveness`.
         """
         liveness = Liveness(
             suspect_seconds=settings.chunk.suspect_seconds,
@@ -78,9 +78,9 @@ class Fleet:
         )
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """Have looked at anew what these changes of the log are about."""
+        """Queue the chunks and servers that these log entries affect for re-evaluation."""
         kinds = {entry.command.WhichOneof("change") for entry in entries}
-        if not kinds.isdisjoint(_OF_SERVERS):
+        if not kinds.isdisjoint(_SERVER_COMMANDS):
             for name in self.registry.refresh():
                 self.redundancy.scan_server(name)
         if "set_policy" in kinds:

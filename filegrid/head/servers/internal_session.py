@@ -1,6 +1,6 @@
-"""What a head itself stores on chunk servers: under a session of its own, as clients do.
+"""The session under which a head stores chunks of its own, as a client would.
 
-If the head dies or loses the lead on the way, the session runs out and what was written is
+If the head crashes or loses leadership midway, the session expires and its chunks are garbage
 collected (R14).
 """
 
@@ -17,12 +17,12 @@ from filegrid.protocol.wire import values_pb2 as wire
 Propose = Callable[[journal.Command], Awaitable[journal.Outcome]]
 
 
-class Deposit:
-    """A session, and what was numbered in it. Each change is answered before the next is made.
+class InternalSession:
+    """A head's own session, with its id and sequence counters. Changes are made one at a time.
 
-    :param name: of this head.
-    :param propose: commits a command, applies it, and gives its outcome.
-    :param log_time_ms: what the log's own time is now.
+    :param name: the name of this head.
+    :param propose: commits and applies a command, and returns its outcome.
+    :param log_time_ms: returns the current log time.
     """
 
     def __init__(self, name: str, propose: Propose, log_time_ms: Callable[[], int]) -> None:
@@ -40,7 +40,7 @@ class Deposit:
         self._session = SessionId(opened.session)
 
     async def renew(self) -> None:
-        """Where it is time: a session that ran out could publish nothing any more (R14)."""
+        """Renew the session's lease if it is due. An expired session cannot publish (R14)."""
         now_ms = self._log_time_ms()
         if now_ms - self._renewed_ms > SESSION_LEASE_MS / 3:
             keep = journal.KeepSessions(sessions=[self._session])
@@ -48,12 +48,12 @@ class Deposit:
             self._renewed_ms = now_ms
 
     def new_id(self) -> bytes:
-        """For a chunk or a content."""
+        """Return a new chunk id or content id."""
         self._ids += 1
         return unique_id(self._session, self._ids)
 
     async def change(self, command: journal.Command) -> journal.Outcome:
-        """:raises GridError: why it could not be made."""
+        """Commit `command` exactly once and return its outcome, or raise its GridError."""
         self._changes += 1
         number = self._changes
         once = wire.Once(session=self._session, sequence=number, answered_below=number)

@@ -16,7 +16,7 @@ from itertools import islice, takewhile
 from typing import NamedTuple
 
 from filegrid.errors import ContentCollected, GridError
-from filegrid.head.servers.deficits import SETTLE_SECONDS, SPREAD_SECONDS, Deficit, Deficits
+from filegrid.head.servers.deficits import REPAIR_GRACE_SECONDS, SPREAD_SECONDS, Deficit, Deficits
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.rack_spread import Spread
@@ -374,7 +374,7 @@ class Redundancy:
         elif known is not None or len(matching) >= record.scheme.replicas:
             ready_at = now  # it has one more; or had all, so that none is just not reported yet
         else:
-            ready_at = now + SETTLE_SECONDS
+            ready_at = now + REPAIR_GRACE_SECONDS
         deficit = Deficit(
             record=record,
             holders=holders,

@@ -45,7 +45,7 @@ class Cut(GridCase):
 
     def test_all_there(self) -> None:
         """Nothing is left out, and nothing told twice."""
-        self.patch(frame_limit, "ANSWER_BYTES", 100)
+        self.patch(frame_limit, "MAX_LIST_BYTES", 100)
         self.patch(forecast, "PATH_BYTES_PER_ANSWER", 10)
         self.grid.advance(2)  # the heads agree on what they know
         operator = self.new_client("operator", role=Role.OPERATOR)

@@ -79,12 +79,12 @@ class Watching(GridCase):
 
     def test_too_many(self) -> None:
         """Whoever finds no place to wait at the head is told some seconds later."""
-        self.patch(watches, "MAX_WAITING", 1)
+        self.patch(watches, "MAX_WATCHERS", 1)
         both = [self.watch("/a"), self.watch("/a")]
         coming = [self.begin(one.next()) for one in both]
         self.grid.advance(20)
         self.put("/a", b"")
-        self.grid.advance(watches.TURNED_AWAY_SECONDS + 1)
+        self.grid.advance(watches.RETRY_SECONDS + 1)
         for one in coming:
             self.assertEqual(getattr(self.successResultOf(one), "path", ""), "/a")
 

@@ -14,7 +14,7 @@ from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
 from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
 from filegrid.head.recovery.salvage import Salvage
-from filegrid.head.servers.internal_session import Deposit
+from filegrid.head.servers.internal_session import InternalSession
 from filegrid.model import Role
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
@@ -179,15 +179,15 @@ class InVain(HeadsCase):
 
     def test_room(self) -> None:
         """A backup that failed gives its room back at once, and one that is kept keeps its own."""
-        change, failed = Deposit.change, list[set[str]]()
+        change, failed = InternalSession.change, list[set[str]]()
 
-        async def fail(deposit: Deposit, command: journal.Command) -> journal.Outcome:
+        async def fail(deposit: InternalSession, command: journal.Command) -> journal.Outcome:
             if command.HasField("keep_backup") and not failed:
                 failed.append(self.all_stored())
                 raise Unavailable("it cannot be kept")
             return await change(deposit, command)
 
-        self.patch(Deposit, "change", fail)
+        self.patch(InternalSession, "change", fail)
         self.until(lambda: bool(failed), 2 * INTERVAL)
         self.assertEqual(len(failed[0]), 1)
         self.grid.advance(3)

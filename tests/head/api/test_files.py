@@ -12,7 +12,7 @@ from unittest.mock import Mock
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.api.files import Verbs
+from filegrid.head.api.files import FileHandlers
 from filegrid.head.api.manifests import Manifests
 from filegrid.head.state.authorized_view import Sight
 from filegrid.head.state.namespace import Namespace
@@ -53,7 +53,7 @@ class Moments(SynchronousTestCase):
         names = ("fleet", "collector", "propose", "status", "settling", "level")
         others: Any = {name: Mock() for name in names}
         manifests: Any = SimpleNamespace(add_pages=add_pages)
-        verbs = Verbs(
+        verbs = FileHandlers(
             Mock(), cast(Any, None), namespace=self.namespace, manifests=manifests, **others
         )
         request = List(path="/", with_chunks=True)

@@ -8,7 +8,7 @@ from unittest.mock import MagicMock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.servers.connectivity import joined
+from filegrid.head.servers.connectivity import count_joined
 from filegrid.head.servers.liveness import State
 from filegrid.protocol.wire.chunk_pb2 import JoinedHead, Load
 from filegrid.protocol.wire.frame_pb2 import Hello
@@ -33,4 +33,4 @@ class Joined(SynchronousTestCase):
                 SimpleNamespace(name="", load=Load(heads=h)) for h in heads
             ]
             roster.state.return_value = State.LIVE
-            self.assertEqual(joined(roster, link), found)
+            self.assertEqual(count_joined(roster, link), found)

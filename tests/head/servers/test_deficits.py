@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.servers.deficits import Deficit, Deficits, Held
+from filegrid.head.servers.deficits import Deficit, Deficits, DrainBacklog
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.redundancy_scheme import Replicated
 from filegrid.model import ContentId
@@ -24,10 +24,14 @@ class Leaving(SynchronousTestCase):
         known = Deficits()
         known.put(deficit(1, "a", leaving=("b", "c")))
         known.put(deficit(2, "a", leaving=("b",), replication=5))
-        self.assertEqual((known.held("b"), known.held("c")), (Held(2, 20, 5), Held(1, 10, 3)))
+        self.assertEqual(
+            (known.held("b"), known.held("c")), (DrainBacklog(2, 20, 5), DrainBacklog(1, 10, 3))
+        )
         known.put(deficit(1, "a", "c", leaving=("b",)))  # as urgent as before
-        self.assertEqual((known.held("b"), known.held("c")), (Held(2, 20, 5), Held(0, 0, 0)))
+        self.assertEqual(
+            (known.held("b"), known.held("c")), (DrainBacklog(2, 20, 5), DrainBacklog(0, 0, 0))
+        )
         known.put(deficit(2, leaving=("b",), replication=4))
-        self.assertEqual((known.held("b"), known.bytes), (Held(2, 20, 4), 20))
+        self.assertEqual((known.held("b"), known.bytes), (DrainBacklog(2, 20, 4), 20))
         known.drop(chunk(1, 2).id)
-        self.assertEqual((known.held("b"), known.bytes), (Held(1, 10, 3), 10))
+        self.assertEqual((known.held("b"), known.bytes), (DrainBacklog(1, 10, 3), 10))

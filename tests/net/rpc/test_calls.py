@@ -8,11 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.transfers import Transfers
 from filegrid.client.rpc.heads import Heads
-from filegrid.head.api.routing import ANSWERED_BY_LEADERS
+from filegrid.head.api.routing import LEADER_HANDLERS
 from filegrid.head.cluster.standby import Standby
 from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.recovery.backups import Backups
-from filegrid.head.revocations import Revoked
+from filegrid.head.revocations import RevocationEnforcer
 from filegrid.head.servers.roster import Roster
 from filegrid.head.service import Head
 from filegrid.health.service import HealthNode
@@ -20,7 +20,7 @@ from filegrid.model import CLIENTS
 from filegrid.net.rpc.calls import Caller, answered_by, answers, methods_of
 from filegrid.protocol.wire import frame_pb2, head_pb2
 
-HEAD = (Head, Backups, HealthVerdicts, Revoked, Roster, Standby, *ANSWERED_BY_LEADERS)
+HEAD = (Head, Backups, HealthVerdicts, RevocationEnforcer, Roster, Standby, *LEADER_HANDLERS)
 CHUNK_SERVER = (ChunkServer, Transfers)
 
 
