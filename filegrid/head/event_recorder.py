@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -43,7 +43,7 @@ class EventRecorder(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        namespace: View,
+        namespace: NamespaceView,
         fleet: Fleet,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],

@@ -7,7 +7,7 @@ from twisted.logger import Logger
 from filegrid.config.settings import Grid
 from filegrid.errors import GridError
 from filegrid.head.healing.garbage_collector import Collector
-from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.redundancy_scheme import decode_scheme
@@ -35,7 +35,7 @@ class Expiry:
         settings: Grid,
         namespace: Namespace,
         *,
-        ledger: Ledger,
+        ledger: CommitPipeline,
         capacity: Capacity,
         collector: Collector,
     ) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from google.protobuf.message import Message
 
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import CHUNK_SERVERS, HEALTH_NODES
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
@@ -14,7 +14,7 @@ from filegrid.runtime import Runtime
 class RevocationEnforcer:
     """Applies the logged revocations to this process, and serves them to nodes without a log."""
 
-    def __init__(self, runtime: Runtime, namespace: View) -> None:
+    def __init__(self, runtime: Runtime, namespace: NamespaceView) -> None:
         self._revocations = runtime.revocations
         self._namespace = namespace
         self._loaded_count = 0  # the state's revocation count at the last refresh

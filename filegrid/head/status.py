@@ -16,7 +16,7 @@ from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reachability import Reach
 from filegrid.head.servers.server import Server
 from filegrid.head.state.redundancy_scheme import decode_scheme
-from filegrid.head.state.view import Standing, View
+from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.levels import RELEASES, Level, release_of
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.runtime import Runtime
@@ -43,7 +43,7 @@ class StatusReport:
         *,
         name: str,
         epoch: int,
-        namespace: View,
+        namespace: NamespaceView,
         other_heads: Followers,
         verdicts: HealthVerdicts,
         fleet: Fleet,

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from filegrid.head.cluster.followers import Followers
 from filegrid.head.context import HeadContext
-from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.replication import Shipping
 from filegrid.model import Epoch
 from filegrid.net.tasks import Tasks
@@ -23,7 +23,7 @@ class Term:
         self.epoch = epoch
         self.tasks = Tasks("leading", head.guard.ends)
         self._head = head
-        self.ledger: Ledger = Ledger(
+        self.ledger: CommitPipeline = CommitPipeline(
             head.runtime,
             head.log,
             epoch=epoch,

@@ -1,4 +1,5 @@
-"""What libfuse calls, by mfusepy: each question becomes one of :class:`~filegrid.mount.tree.Tree`.
+"""What libfuse calls, by mfusepy: each question becomes one of
+:class:`~filegrid.mount.tree.FolderTree`.
 
 libfuse has threads of its own for this; they wait while the reactor does the work. Every answer
 comes within the time that the client waits for a grid in which nothing moves.

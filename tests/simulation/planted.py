@@ -44,7 +44,7 @@ from filegrid.head.healing.pruner import Pruning
 from filegrid.head.log import commit_pipeline as ledger
 from filegrid.head.log import replication as shipping
 from filegrid.head.log import state_executor
-from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.replication import Shipping
 from filegrid.head.log.rollback import RollbackDetector
@@ -60,16 +60,16 @@ from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.suspicion import Suspicion
 from filegrid.head.service import Head
 from filegrid.head.state import attributes, files, snapshot
-from filegrid.head.state.authorized_view import Sight
-from filegrid.head.state.files import Files
-from filegrid.head.state.grants import Rights, is_open
+from filegrid.head.state.authorized_view import AuthorizedView
+from filegrid.head.state.files import FileCommands
+from filegrid.head.state.grants import Grants, is_open
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.nodes import NodeRow
 from filegrid.head.state.policies import Policies
-from filegrid.head.state.required_permissions import Demands
+from filegrid.head.state.required_permissions import PermissionChecker
 from filegrid.head.state.sessions import Sessions
 from filegrid.head.state.trash import Trash
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.model import ChunkId, Epoch, Identity, SessionId, unique_id
 from filegrid.net.election_driver import Council
 from filegrid.net.rpc.dial import DataPool
@@ -179,16 +179,16 @@ def _created_again(patch: Patch) -> None:
 
 def _barrier_not_waited_for(patch: Patch) -> None:
     """A leader serves before it has applied what others committed."""
-    real = Ledger.propose
+    real = CommitPipeline.propose
 
-    async def propose(changes: Ledger, command: Command) -> object:
+    async def propose(changes: CommitPipeline, command: Command) -> object:
         proposed = Deferred.fromCoroutine(real(changes, command))
         if not command.HasField("barrier"):
             return await proposed
         proposed.addErrback(lambda _: None)
         return None
 
-    patch(Ledger, "propose", propose)
+    patch(CommitPipeline, "propose", propose)
 
 
 def _voters_changed_at_once(patch: Patch) -> None:
@@ -261,16 +261,16 @@ def _deferred_for_good(patch: Patch) -> None:
 
 def _full_folders_are_empty(patch: Patch) -> None:
     """A folder goes with all that others put into it meanwhile."""
-    patch(Tree, "is_empty", lambda tree, folder: True)
+    patch(FolderTree, "is_empty", lambda tree, folder: True)
 
 
 def _versions_ignored(patch: Patch) -> None:
     """What somebody else changed meanwhile is replaced all the same."""
 
-    def check_base(files: Files, change: Publish, old: Stored | None, path: str) -> bytes:
+    def check_base(files: FileCommands, change: Publish, old: NodeRow | None, path: str) -> bytes:
         return (old.content_id or b"") if old and change.inherited_chunks else b""
 
-    patch(Files, "_check_base", check_base)
+    patch(FileCommands, "_check_base", check_base)
 
 
 def _open_files_change(patch: Patch) -> None:
@@ -388,17 +388,17 @@ def _quotas_ignored(patch: Patch) -> None:
 
 def _changes_not_judged(patch: Patch) -> None:
     """The heads forget to ask who may change something."""
-    patch(Demands, "check", lambda demands, kind, command: None)
+    patch(PermissionChecker, "check", lambda demands, kind, command: None)
 
 
 def _guesses_answered(patch: Patch) -> None:
     """Whoever has the number of a file's contents gets to know where they are."""
-    patch(Sight, "manifest", lambda sight, *asked: sight._view.manifest(*asked))
+    patch(AuthorizedView, "manifest", lambda sight, *asked: sight._view.manifest(*asked))
 
 
 def _revocations_forgotten(patch: Patch) -> None:
     """What was granted once stays in the memory of the heads."""
-    patch(Rights, "forget", lambda rights: setattr(rights, "is_open", is_open(rights._database)))
+    patch(Grants, "forget", lambda rights: setattr(rights, "is_open", is_open(rights._database)))
 
 
 def _tickets_not_looked_at(patch: Patch) -> None:
@@ -432,7 +432,7 @@ def _trash_purged_early(patch: Patch) -> None:
     real = Trash.purge
 
     def purge(trash: Trash, limit: int) -> object:
-        trash.hurry(())
+        trash.expire(())
         return real(trash, limit)
 
     patch(Trash, "purge", purge)
@@ -500,7 +500,9 @@ def _emptied_heads_are_the_same(patch: Patch) -> None:
 
 
 def _log_time_is_wall_time(patch: Patch) -> None:
-    patch(Ledger, "log_time_ms", property(lambda ledger: round(ledger._wall_seconds() * 1000)))
+    patch(
+        CommitPipeline, "log_time_ms", property(lambda ledger: round(ledger._wall_seconds() * 1000))
+    )
 
 
 def _unknown_applied(patch: Patch) -> None:

@@ -11,7 +11,7 @@ from filegrid.auth.access_keys import holder_of, signing_key, token_of
 from filegrid.auth.revocations import Revocations
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.head.state.access_keys import hour_of
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import GATEWAYS, Role
 from filegrid.net.rpc.calls import Caller, answers
@@ -42,7 +42,7 @@ _log = Logger()
 def resolve_acting_user(
     request: str,
     caller: Caller,
-    view: View,
+    view: NamespaceView,
     revocations: Revocations,
     log_time_ms: Callable[[], int],
 ) -> Caller:
@@ -78,7 +78,7 @@ class AccessKeyUsage(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        view: View,
+        view: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
     ) -> None:

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from filegrid.auth.revocations import Revocations
 from filegrid.errors import InvalidRequest, from_fault
 from filegrid.head.api.caller import asker_of
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import OPERATORS
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import access_pb2 as wire
@@ -23,7 +23,7 @@ class AccountHandlers:
 
     def __init__(
         self,
-        namespace: View,
+        namespace: NamespaceView,
         revocations: Revocations,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import Role, SessionId
 from filegrid.net.rpc.calls import Caller
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -24,7 +24,7 @@ def describe_caller(caller: Caller) -> str:
     return f"{caller.peer.name} at {host}" if host else caller.peer.name
 
 
-def require_session(view: View, caller: Caller, session_id: int) -> None:
+def require_session(view: NamespaceView, caller: Caller, session_id: int) -> None:
     """Raise InvalidRequest unless `session_id` is an open session that belongs to the caller."""
     session = view.session(SessionId(session_id))
     if session is None or session.client != caller.peer.name:

@@ -12,8 +12,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN, Settings, shared
 from filegrid.errors import InvalidRequest, NotPermitted, WrongGrid, from_fault
 from filegrid.head.api.caller import asker_of
-from filegrid.head.state.invitations import Expected, unknown
-from filegrid.head.state.view import View
+from filegrid.head.state.invitations import InvitationRow, unknown_invitation
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import HOLDERS, OPERATORS, USERS, Address, Identity, Role
 from filegrid.net.pki.certificates import (
     SKEW,
@@ -54,7 +54,7 @@ class EnrollmentHandlers:
         settings: Settings,
         identity: Identity,
         *,
-        namespace: View,
+        namespace: NamespaceView,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         heads: Callable[[], list[str]],
     ) -> None:
@@ -138,10 +138,10 @@ class EnrollmentHandlers:
             wall_ms=round(self._runtime.wall_seconds() * 1000),
         )
 
-    def _require_invitation(self, invitation: bytes) -> Expected:
+    def _require_invitation(self, invitation: bytes) -> InvitationRow:
         expected = self._namespace.expected(invitation)
         if expected is None:
-            raise unknown()
+            raise unknown_invitation()
         return expected
 
     async def _add_head(self, name: str, address: str) -> None:
@@ -225,7 +225,7 @@ class EnrollmentHandlers:
             raise from_fault(outcome.fault)
 
 
-def find_delegate(namespace: View) -> Delegate | None:
+def find_delegate(namespace: NamespaceView) -> Delegate | None:
     """Return the delegated authority with which heads sign, or None if there is none."""
     found = namespace.delegate()
     return None if found is None else Delegate.from_wire(found)

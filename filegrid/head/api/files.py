@@ -17,10 +17,10 @@ from filegrid.head.api.manifests import MAX_PLACED, Manifests
 from filegrid.head.healing.garbage_collector import Collector
 from filegrid.head.inline.flusher import Settling
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.state.authorized_view import Sight
+from filegrid.head.state.authorized_view import AuthorizedView
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.sessions import SESSION_LEASE_MS
-from filegrid.head.state.trash import Thrown
+from filegrid.head.state.trash import TrashEntry
 from filegrid.levels import Level
 from filegrid.model import CLIENTS, HEADS, OPERATORS, digests_of
 from filegrid.net.rpc.calls import Caller, answers
@@ -257,7 +257,7 @@ class FileHandlers:
 
     # Reads, limited to what the caller is authorized to see.
 
-    def _seen_by(self, caller: Caller) -> Sight:
+    def _seen_by(self, caller: Caller) -> AuthorizedView:
         return self._view.seen_by(asker_of(caller))
 
     @answers(CLIENTS, head_pb2.Stat)
@@ -294,7 +294,7 @@ class FileHandlers:
         self, caller: Caller, request: head_pb2.ListTrash
     ) -> head_pb2.TrashListing:
         limit = min(request.limit or MAX_LISTED, MAX_LISTED)
-        seen, after, found = self._seen_by(caller), request.after, list[Thrown]()
+        seen, after, found = self._seen_by(caller), request.after, list[TrashEntry]()
         while True:
             page, more = seen.list_trash(after, limit + 1)
             found += page

@@ -14,7 +14,7 @@ from filegrid.head.inline.cache import Hot
 from filegrid.head.inline.flusher import Settling
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.state.authorized_view import Sight
+from filegrid.head.state.authorized_view import AuthorizedView
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import Level
 from filegrid.model import CLIENTS, Chunk, ChunkLayout
@@ -96,7 +96,7 @@ class Manifests:
 
     def _open(
         self,
-        seen: Sight,
+        seen: AuthorizedView,
         caller: Caller,
         request: wire.OpenFile,
         opened: wire.OpenedFile,
@@ -118,7 +118,7 @@ class Manifests:
 
     def _show(
         self,
-        seen: Sight,
+        seen: AuthorizedView,
         caller: Caller,
         page: wire.ManifestPage,
         request: wire.Manifest | wire.OpenFile,
@@ -136,7 +136,7 @@ class Manifests:
             raise Busy("its chunks are being made whole", retry_after_seconds=JOINED_SECONDS)
 
     def add_pages(
-        self, caller: Caller, seen: Sight, request: wire.List, listing: wire.Listing
+        self, caller: Caller, seen: AuthorizedView, request: wire.List, listing: wire.Listing
     ) -> None:
         """Say of each file of one chunk where that is, as far as there is room for it."""
         # Very long paths leave less room.
@@ -149,7 +149,7 @@ class Manifests:
 
     def _fill(
         self,
-        seen: Sight,
+        seen: AuthorizedView,
         caller: Caller,
         page: wire.ManifestPage,
         request: _Asked,

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from filegrid.auth.tickets import SECRET_BYTES, Keys
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.state.tickets import TO_END
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import RELEASES, Level, release_of, supported_level
 from filegrid.net.rpc.calls import Caller
@@ -44,7 +44,7 @@ class TicketIssuer(Worker):
 
     def __init__(
         self,
-        view: View,
+        view: NamespaceView,
         secret_bytes: Callable[[int], bytes],
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],

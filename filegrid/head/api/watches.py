@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, TimeoutError
 
 from filegrid.errors import Busy
 from filegrid.head.api.caller import asker_of
-from filegrid.head.state.audit_log import FILE_KINDS, carried, concerns, is_within
+from filegrid.head.state.audit_log import FILE_KINDS, affected_subtrees, concerns, is_within
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.worker import Worker
 from filegrid.model import CLIENTS, MAX_FOUND_PATH_BYTES, join_path, split_path
@@ -154,7 +154,7 @@ class WatchHandlers(Worker):
             while path:
                 yield path
                 path = path.rpartition("/")[0] or ("/" if path != "/" else "")
-        for folder in carried(change):
+        for folder in affected_subtrees(change):
             yield from (path for path in self._watchers if is_within(path, folder))
 
     def _wake(self, path: str, before: int) -> None:

@@ -8,7 +8,7 @@ from filegrid.config.settings import Settings
 from filegrid.errors import InvalidRequest
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.servers.roster import Roster
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import Address, Role
 from filegrid.net.election_driver import Council
 from filegrid.net.known_heads import remember_heads, remembered_heads
@@ -42,7 +42,7 @@ class HeadAddresses:
         runtime: Runtime,
         own: Address,
         *,
-        namespace: View,
+        namespace: NamespaceView,
         log: HeadLog,
         council: Council,
         roster: Roster,

@@ -11,14 +11,14 @@ from filegrid import __version__
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest, Unavailable
 from filegrid.head.disk_space import DiskSpace
-from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.replication import Shipping
 from filegrid.head.log.upgrade import Upgrade
 from filegrid.head.servers.connectivity import count_joined
 from filegrid.head.servers.roster import Roster
-from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, heir, next_voters
-from filegrid.head.state.view import View
+from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, choose_successor, next_voters
+from filegrid.head.state.view import NamespaceView
 from filegrid.levels import release_of
 from filegrid.model import Address
 from filegrid.net.election_driver import Council
@@ -45,14 +45,14 @@ class Followers:
     def __init__(
         self,
         runtime: Runtime,
-        namespace: View,
+        namespace: NamespaceView,
         roster: Roster,
         *,
         address: Address,
         certificate_expires_ms: Callable[[], int],
         council: Council,
         log: HeadLog,
-        ledger: Ledger,
+        ledger: CommitPipeline,
         shipping: Shipping,
         upgrade: Upgrade,
         disk_space: DiskSpace,
@@ -107,7 +107,7 @@ class Followers:
             assert len(voters ^ following) == 1, (voters, following)
             await self.configure(set(following))
             return
-        target = heir(
+        target = choose_successor(
             voters, me=me, present=present, removed=removed, matched=self._shipping.matched
         )
         if target is not None:

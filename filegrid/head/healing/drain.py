@@ -23,7 +23,7 @@ from filegrid.head.servers.deficits import DrainBacklog
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Tell
-from filegrid.head.state.view import Standing, View
+from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Tasks
@@ -91,7 +91,7 @@ class Drain(Worker):
         self,
         runtime: Runtime,
         fleet: Fleet,
-        namespace: View,
+        namespace: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         tell: Tell,

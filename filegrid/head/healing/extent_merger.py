@@ -24,7 +24,7 @@ from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.servers.server import Server
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, supported_level
 from filegrid.lru import LruCache
@@ -61,7 +61,7 @@ class Wholes(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        namespace: View,
+        namespace: NamespaceView,
         fleet: Fleet,
         writer: ChunkWriter,
         *,

@@ -9,7 +9,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.repair_delay import is_mass
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import ContentId
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.runtime import Runtime
@@ -33,7 +33,9 @@ _MIB = 1024 * 1024
 class Forecasts:
     """Answers "what if", for a leader; nothing is changed."""
 
-    def __init__(self, runtime: Runtime, settings: Settings, fleet: Fleet, namespace: View) -> None:
+    def __init__(
+        self, runtime: Runtime, settings: Settings, fleet: Fleet, namespace: NamespaceView
+    ) -> None:
         self._runtime = runtime
         self._settings = settings
         self._roster = fleet.roster

@@ -24,7 +24,7 @@ from filegrid.head.servers.redundancy import Stray
 from filegrid.head.servers.server import Server
 from filegrid.head.state.schema import MAX_INTEGER
 from filegrid.head.state.sessions import lineage_of
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId, session_of
 from filegrid.net.tasks import Tasks
@@ -64,7 +64,7 @@ class Collector(Worker):
         self,
         runtime: Runtime,
         fleet: Fleet,
-        namespace: View,
+        namespace: NamespaceView,
         *,
         grace_seconds: float,
         forget: Callable[[Sequence[ChunkId]], Awaitable[None]],

@@ -14,7 +14,7 @@ from filegrid.head.healing.rebalancer import Balance
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reachability import Reach
 from filegrid.head.servers.roster import Tell
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Ends
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -37,7 +37,7 @@ class Healing:
         runtime: Runtime,
         settings: Settings,
         fleet: Fleet,
-        namespace: View,
+        namespace: NamespaceView,
         reach: Reach,
         *,
         ends: Ends,

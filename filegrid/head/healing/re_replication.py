@@ -16,7 +16,7 @@ from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reachability import Reach
 from filegrid.head.servers.server import Server
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Ends, Tasks
@@ -52,7 +52,7 @@ class Repair(Worker):
         self,
         runtime: Runtime,
         fleet: Fleet,
-        namespace: View,
+        namespace: NamespaceView,
         reach: Reach,
         *,
         ends: Ends,

@@ -17,7 +17,7 @@ from filegrid.head.servers.deficits import Deficit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.reachability import Reach
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.runtime import Runtime
@@ -63,7 +63,7 @@ class Balance(Worker):
         self,
         runtime: Runtime,
         fleet: Fleet,
-        namespace: View,
+        namespace: NamespaceView,
         reach: Reach,
         repair: Repair,
         *,

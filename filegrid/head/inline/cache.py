@@ -12,7 +12,7 @@ from twisted.logger import Logger
 
 from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, supported_level
 from filegrid.lru import LruCache
@@ -46,7 +46,7 @@ class Hot(Worker):
     """
 
     def __init__(
-        self, namespace: View, fleet: Fleet, pool: DataPool, longest: Callable[[], int]
+        self, namespace: NamespaceView, fleet: Fleet, pool: DataPool, longest: Callable[[], int]
     ) -> None:
         self._namespace = namespace
         self._roster = fleet.roster

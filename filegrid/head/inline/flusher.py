@@ -19,10 +19,10 @@ from filegrid.config.settings import Grid
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.internal_session import InternalSession
-from filegrid.head.state.commands import MAX_SETTLED
-from filegrid.head.state.inline_view import Waiting
+from filegrid.head.state.commands import MAX_FLUSHED_FILES
+from filegrid.head.state.inline_view import UnflushedChunk
 from filegrid.head.state.redundancy_scheme import decode_scheme
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import Level
 from filegrid.model import digest_of
@@ -75,7 +75,7 @@ class Settling(Worker):
         self,
         runtime: Runtime,
         settings: Grid,
-        namespace: View,
+        namespace: NamespaceView,
         writer: ChunkWriter,
         *,
         voters: Callable[[], int],
@@ -192,7 +192,7 @@ class Settling(Worker):
 
     def need(self, content_id: bytes) -> None:
         """Somebody waits for this to be on chunk servers."""
-        if len(self._wanted) < MAX_SETTLED:
+        if len(self._wanted) < MAX_FLUSHED_FILES:
             self._wanted[content_id] = None
         if self._runtime.clock.seconds() >= self._again_at:
             self._begin()
@@ -225,7 +225,7 @@ class Settling(Worker):
             raise
         await deposit.close()
 
-    def _pages(self) -> Iterator[Sequence[Waiting]]:
+    def _pages(self) -> Iterator[Sequence[UnflushedChunk]]:
         """All that is there, and first what somebody waits for. What comes meanwhile gathers for
         the next time."""
         places = self._namespace.waiting_places()
@@ -235,15 +235,15 @@ class Settling(Worker):
                 del self._wanted[content_id]
                 page = self._namespace.waiting_places(content_id)
             else:
-                page, places = places[:MAX_SETTLED], places[MAX_SETTLED:]
+                page, places = places[:MAX_FLUSHED_FILES], places[MAX_FLUSHED_FILES:]
             yield self._namespace.waiting(page)
 
-    async def _settle(self, deposit: InternalSession, page: Sequence[Waiting]) -> None:
+    async def _settle(self, deposit: InternalSession, page: Sequence[UnflushedChunk]) -> None:
         """Store these, and have the log name the chunks.
 
         :raises GridError: where not all could be stored; those that could be are settled.
         """
-        alike: dict[tuple[int, int], list[Waiting]] = {}
+        alike: dict[tuple[int, int], list[UnflushedChunk]] = {}
         for one in page:
             alike.setdefault((one.origin.replication, one.spread), []).append(one)
         failures: list[GridError] = []
@@ -265,7 +265,7 @@ class Settling(Worker):
 
     async def _store(
         self, parcel: _Parcel, failures: list[GridError]
-    ) -> list[tuple[Waiting, ChunkRef]]:
+    ) -> list[tuple[UnflushedChunk, ChunkRef]]:
         """Write a batch, and return the chunks that all of its servers have on disk (R16)."""
         first = parcel.waiting[0]
         scheme = decode_scheme(first.origin.replication)
@@ -285,7 +285,7 @@ class Settling(Worker):
 class _Parcel:
     """Chunks that go to the same servers, each under a new id (R15)."""
 
-    def __init__(self, deposit: InternalSession, waiting: Sequence[Waiting]) -> None:
+    def __init__(self, deposit: InternalSession, waiting: Sequence[UnflushedChunk]) -> None:
         self.waiting = waiting
         self.body = memoryview(b"".join([one.data for one in waiting]))
         self.request = StoreChunks()
@@ -293,7 +293,7 @@ class _Parcel:
             chunk = self.request.chunks.add(origin=one.origin).chunk
             chunk.id, chunk.length, chunk.digest = deposit.new_id(), len(one.data), one.digest
 
-    def __iter__(self) -> Iterator[tuple[Waiting, ChunkRef]]:
+    def __iter__(self) -> Iterator[tuple[UnflushedChunk, ChunkRef]]:
         sent = (one.chunk for one in self.request.chunks)
         return zip(self.waiting, sent, strict=True)
 

@@ -18,7 +18,7 @@ def recall(journal: Journal, state: Namespace) -> int:
 
     :returns: how many contents are not in the log either.
     """
-    lacking = state.count_lacking()
+    lacking = state.count_missing()
     end = min(state.applied_index, journal.last_index) + 1
     while lacking and end > journal.first_index:
         begin = index = max(journal.first_index, end - STEP)

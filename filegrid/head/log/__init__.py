@@ -1,1 +1,1 @@
-"""The log of the heads: on this head's disk, and on its way to the others."""
+"""The heads' replicated log: local storage, commit pipeline and replication."""

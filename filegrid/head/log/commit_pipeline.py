@@ -1,4 +1,4 @@
-"""The leader's way of every change: queue, log, majority, state, answer; many at a time."""
+"""The leader's group commit pipeline: queue, append, replicate to a quorum, apply, respond."""
 
 from __future__ import annotations
 
@@ -18,41 +18,43 @@ from filegrid.runtime import Runtime
 from filegrid.trace import Trace, current
 
 MAX_WAITING = 4096
-"""Above it callers are told to come back: more would wait longer than they do."""
+"""The queue limit, above which clients get Busy. A longer queue would outlast their timeouts."""
 
 MAX_GROUP_ENTRIES = 256
 MAX_GROUP_BYTES = 1024 * 1024
-"""Of one group; above these the first of a group waits noticeably for the last."""
+"""The limits of one commit group. In larger groups the first entry is noticeably delayed."""
 
 MAX_ENTRY_BYTES = MAX_CONTROL_BYTES - 64 * 1024
-"""What is in the log must fit into a frame between heads: one entry that does not would be the last
-that this grid ever committed."""
+"""The largest log entry. An entry that did not fit in a frame between heads would block all later
+commits.
+"""
 
 MAX_UNANSWERED = 8192
-"""In the log and not yet applied; with a majority cut off, no more is taken than this."""
+"""The most entries appended but not yet applied, which bounds the backlog without a quorum."""
 
 MAX_GAP_SECONDS = 5.0
-"""Between two looks at the log's time, which come some times a second: for what is above it this
-head did not run."""
+"""The longest gap between two reads of the log time, normally made several times per second. Any
+excess is treated as time during which this head was suspended.
+"""
 
 _BUSY_SECONDS = 0.1
 
 _GROWING = frozenset({"publish", "copy_file", "make_folder", "stage_chunks", "set_attributes"})
-"""Commands that need room at the heads for good. All others go through on a full disk (R22)."""
+"""The commands that permanently use space on the heads. Others work on a full disk (R22)."""
 
 
 class _Group:
-    """When a group was begun, and when it was on this head's disk."""
+    """The times at which a commit group was started and was synced to this head's disk."""
 
     def __init__(self, now: float) -> None:
         self.begun_at = self.synced_at = now
 
 
 class _Call:
-    """Commands that were proposed together: what each came to, and who waits for all of that.
+    """Commands that were proposed together, and their outcomes.
 
-    :ivar answer: fires once each has come to something.
-    :ivar group: the last one's, once it is in the log.
+    :ivar answer: fires once every command has an outcome.
+    :ivar group: the commit group of the last command, once it is in the log.
     """
 
     def __init__(self, count: int, now: float, withdraw: Callable[[_Call], None]) -> None:
@@ -62,14 +64,14 @@ class _Call:
         self._left = count
         self._proposed_at = now
 
-    def came_to(self, place: int, outcome: Outcome | GridError) -> None:
+    def resolve(self, place: int, outcome: Outcome | GridError) -> None:
         self.outcomes[place] = outcome
         self._left -= 1
-        if not self._left and not self.answer.called:  # by being cancelled
+        if not self._left and not self.answer.called:  # already called if it was cancelled
             self.answer.callback(None)
 
-    def note_in(self, trace: Trace, now: float) -> None:
-        """It was answered: where its time went."""
+    def add_to_trace(self, trace: Trace, now: float) -> None:
+        """Add the time that the finished call spent in each stage to a trace."""
         if self.group is not None:
             trace.add("queue", self.group.begun_at - self._proposed_at)
             trace.add("log", self.group.synced_at - self.group.begun_at)
@@ -77,23 +79,23 @@ class _Call:
 
 
 class _Proposal(NamedTuple):
-    """A command that waits for its turn, or for its outcome."""
+    """A command that is queued or is waiting for its outcome."""
 
     entry: Entry
     call: _Call
-    place: int  # in its call
+    place: int  # the index within its call
 
-    def came_to(self, outcome: Outcome | GridError) -> None:
-        self.call.came_to(self.place, outcome)
+    def resolve(self, outcome: Outcome | GridError) -> None:
+        self.call.resolve(self.place, outcome)
 
 
-class Ledger:
-    """One term's changes: from :meth:`start` on until :meth:`end`.
+class CommitPipeline:
+    """The commit pipeline of one leadership term, active from :meth:`start` until :meth:`end`.
 
-    :param log: of this head, which leads `epoch`.
+    :param log: the log of this head, which is the leader of `epoch`.
     :param node: this head's name, for the barrier and for errors.
-    :param lacks_room: whether too few heads have room for more names.
-    :param check: raises where a command may not be written yet.
+    :param lacks_room: returns whether too few heads have free space for more metadata.
+    :param check: raises if a command may not be written yet.
     """
 
     def __init__(
@@ -113,7 +115,7 @@ class Ledger:
         self._node = node
         self._lacks_room = lacks_room
         self._check = check
-        self._started_at = self._looked_at = 0.0
+        self._started_at = self._last_read_at = 0.0
         self._first_log_time_ms = 0
         self._waiting: deque[_Proposal] = deque()
         self._unanswered: dict[int, _Proposal] = {}
@@ -125,77 +127,81 @@ class Ledger:
 
     @property
     def log_time_ms(self) -> int:
-        """What the log would say now: it goes on with monotonic time alone (R9), and stands still
-        while the machine sleeps, or this process is stopped: nobody could renew anything then."""
+        """The current log time, which advances with the monotonic clock only (R9).
+
+        It pauses while the machine or process is suspended, since clients cannot renew leases then.
+        """
         now = self._clock.seconds()
-        self._started_at += max(0.0, now - self._looked_at - MAX_GAP_SECONDS)
-        self._looked_at = now
+        self._started_at += max(0.0, now - self._last_read_at - MAX_GAP_SECONDS)
+        self._last_read_at = now
         return self._first_log_time_ms + round((now - self._started_at) * 1000)
 
     async def start(self) -> None:
-        """Commit the barrier of this epoch (R4); before that nothing may be served.
+        """Commit the barrier of this epoch. No request may be served before that (R4).
 
-        :raises NotLeader: where the term ends first.
+        :raises NotLeader: if the term ends first.
         """
         self._log.lead(True)
         self._first_log_time_ms = await self._log.last_log_time_ms()
-        self._started_at = self._looked_at = self._clock.seconds()
+        self._started_at = self._last_read_at = self._clock.seconds()
         self._loop = Deferred.fromCoroutine(self._run())
         await self.propose(Command(barrier=Barrier(leader=self._node)))
 
     def end(self, error: NotLeader) -> None:
-        """Take nothing any more. What is in the log may still be committed, by whoever leads next:
-        its callers are told so, and ask again there under the same numbers (R10).
+        """End the term and fail all pending proposals.
+
+        The next leader may still commit entries that are already in the log. Their callers get an
+        error that says so, and retry there with the same sequence numbers (R10).
         """
         if self._ended is not None:
             return
         self._ended = error
         self._log.lead(False)
-        doubt = Unavailable(f"{error.what}; the change may be in the log", self._node)
+        uncertain = Unavailable(f"{error.what}; the change may still be committed", self._node)
         waiting, self._waiting = self._waiting, deque()
         unanswered, self._unanswered = self._unanswered, {}
         for proposal in waiting:
-            proposal.came_to(error)
+            proposal.resolve(error)
         for proposal in unanswered.values():
-            proposal.came_to(doubt)
-        self._turn()
+            proposal.resolve(uncertain)
+        self._wake_up()
 
     async def drained(self) -> None:
-        """Return once nothing of an ended term is being written any more."""
+        """Wait until the ended term has no write in progress."""
         if self._loop is not None:
             await self._loop
 
     def pause(self) -> None:
-        """Begin nothing more; what comes waits for the end of the term, or for :meth:`resume`."""
+        """Stop appending. New proposals stay queued until :meth:`resume` or the end of the term."""
         self._paused = True
 
     def resume(self) -> None:
-        """The term goes on after all."""
+        """Resume appending after :meth:`pause`."""
         self._paused = False
-        self._turn()
+        self._wake_up()
 
     async def propose(self, command: Command) -> Outcome:
-        """Have a command committed and applied; log time and wall time are filled in here.
+        """Commit and apply a command, filling in its log time and wall time.
 
-        :returns: what it came to, which may be a fault.
-        :raises InvalidRequest: where it is too large for the log.
-        :raises Busy: where too many wait already, and it is a client's; it was not taken.
-        :raises NoSpace: where the heads' disks are nearly full, and it would make that worse.
-        :raises UnsupportedVersion: where a head would not know it; it names that head.
-        :raises NotLeader: where the term has ended; it may or may not become part of the log.
+        :returns: the outcome, which may be a fault.
+        :raises InvalidRequest: if the command is too large for the log.
+        :raises Busy: if the queue is full; the client's command was not accepted.
+        :raises NoSpace: if the heads' disks are nearly full and the command would use more space.
+        :raises UnsupportedVersion: if a head does not support the command; the error names it.
+        :raises NotLeader: if the term has ended; the command may or may not be committed.
         """
         entry = Entry()
-        entry.command.CopyFrom(command)  # as an argument it would be written out and read
+        entry.command.CopyFrom(command)  # a constructor argument would be serialized and parsed
         (outcome,) = await self.propose_many([entry])
         if isinstance(outcome, GridError):
-            # Thousands may be told the same: the error would keep the frames of them all.
+            # Thousands of callers can share this error, which would retain all their frames.
             raise outcome.with_traceback(None)
         return outcome
 
     async def propose_many(self, entries: Sequence[Entry]) -> list[Outcome | GridError]:
-        """As :meth:`propose`, for each; in one group, where there is room for all in it.
+        """Propose several commands, in one group if they fit; return an outcome or error for each.
 
-        :param entries: each with its command alone. They are the log's from now on.
+        :param entries: entries with only their command set. The log takes ownership of them.
         """
         if not entries:
             return []
@@ -204,42 +210,46 @@ class Ledger:
             try:
                 self._admit(entry.command)
             except GridError as error:
-                call.came_to(place, error)
+                call.resolve(place, error)
             else:
                 self._waiting.append(_Proposal(entry, call, place))
         if self._waiting and self._wake is not None and not self._waking:
             self._waking = True
-            self._clock.callLater(0, self._turn)  # what else comes in this turn joins the group
+            self._clock.callLater(
+                0, self._wake_up
+            )  # let this tick's other proposals join the group
         await call.answer
         if (trace := current()) is not None:
-            call.note_in(trace, self._clock.seconds())
+            call.add_to_trace(trace, self._clock.seconds())
         return call.outcomes
 
     def _admit(self, command: Command) -> None:
-        """See that it may join the queue; raises as :meth:`propose`."""
+        """Check that a command may be queued; raise the errors of :meth:`propose` otherwise."""
         if self._ended is not None:
             raise self._ended.with_traceback(None)
         self._check(command)
         is_full = len(self._waiting) >= MAX_WAITING or len(self._unanswered) >= MAX_UNANSWERED
-        if is_full and command.client not in ("", self._node):  # of its own there are few
+        if is_full and command.client not in ("", self._node):  # the head's own commands are few
             raise Busy(
-                "too many changes are waiting", self._node, retry_after_seconds=_BUSY_SECONDS
+                "the leader has too many pending changes",
+                self._node,
+                retry_after_seconds=_BUSY_SECONDS,
             )
         if command.WhichOneof("change") in _GROWING and self._lacks_room():
             raise NoSpace(
-                "the disks of the heads are nearly full",
+                "the heads' disks are nearly full",
                 self._node,
-                advice="free or add space there; removing files goes on",
+                advice="free or add disk space on the heads; removing files still works",
             )
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """These were applied: whoever proposed them gets the outcome."""
+        """Deliver the outcomes of applied entries to their proposers."""
         for entry, outcome in zip(entries, outcomes, strict=True):
             proposal = self._unanswered.pop(entry.index, None)
             if proposal is not None:
-                proposal.came_to(outcome)
+                proposal.resolve(outcome)
 
-    def _turn(self) -> None:
+    def _wake_up(self) -> None:
         self._waking = False
         wake, self._wake = self._wake, None
         if wake is not None:
@@ -257,14 +267,14 @@ class Ledger:
                     await self._log.append(entries, lambda: self._ended is None)
                     group.synced_at = self._clock.seconds()
             except GridError as error:
-                # Its own disk failed, and this head exits; or another leader was faster.
-                self.end(NotLeader(f"this head lost its lead: {error.what}", self._node))
+                # The local disk failed and this head is exiting, or another leader took over.
+                self.end(NotLeader(f"this head is no longer the leader: {error.what}", self._node))
             except Exception as error:
-                self._log.fail(error)  # or all changes would wait for ever under its lease
-                self.end(NotLeader("this head ends", self._node))
+                self._log.fail(error)  # otherwise changes would hang while it holds the lease
+                self.end(NotLeader("this head is stopping", self._node))
 
     def _take(self, group: _Group) -> list[Logged]:
-        """The next ones, with their places in the log."""
+        """Dequeue the next group of proposals and assign their log indexes."""
         log_time_ms, wall_ms = self.log_time_ms, round(self._wall_seconds() * 1000)
         entries: list[Logged] = []
         size = 0
@@ -278,8 +288,8 @@ class Ledger:
             logged = Logged.of(entry)
             length = len(logged.data)
             if length > MAX_ENTRY_BYTES:
-                what = f"a change of {length} bytes; {MAX_ENTRY_BYTES} are the most"
-                proposal.came_to(InvalidRequest(what, self._node))
+                what = f"the change is {length} bytes, but the limit is {MAX_ENTRY_BYTES}"
+                proposal.resolve(InvalidRequest(what, self._node))
                 continue
             size += length
             self._unanswered[index] = proposal
@@ -288,5 +298,5 @@ class Ledger:
         return entries
 
     def _withdraw(self, call: _Call) -> None:
-        """Those whose caller has gone are not begun; once in a group they are carried through."""
+        """Remove a cancelled call's queued proposals. Those already in a group still complete."""
         self._waiting = deque(one for one in self._waiting if one.call is not call)

@@ -13,7 +13,7 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.state.commands import touches_few
+from filegrid.head.state.commands import is_cheap
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.tasks import shielded
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
@@ -90,7 +90,7 @@ class StateWork:
 
     async def apply(self, entries: Sequence[Entry]) -> list[Outcome]:
         """As :meth:`Namespace.apply`."""
-        if not self._is_quick or not all(touches_few(entry.command) for entry in entries):
+        if not self._is_quick or not all(is_cheap(entry.command) for entry in entries):
             return await self.run(self._namespace.apply, entries)
         with self._timed():
             return self._namespace.apply(entries, hold=True)

@@ -107,7 +107,7 @@ class StateSender:
                 closing(disk.create(path)) as file,
                 snapshot.moment(database),
             ):
-                self._need_room(snapshot.most_bytes(database))
+                self._need_room(snapshot.max_snapshot_bytes(database))
                 ends_at = read_registers(database)
                 for page in snapshot.pages(database):
                     file.pwrite([page], offset)

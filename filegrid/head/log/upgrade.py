@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from filegrid.election.quorum import Member
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.log.head_log import HeadLog
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.levels import LATEST, RELEASES, Level, release_of, required_level, supported_level
 from filegrid.net.election_driver import Council
 from filegrid.net.rpc.link import Link
@@ -38,7 +38,7 @@ class Upgrade:
         self,
         log: HeadLog,
         council: Council,
-        namespace: View,
+        namespace: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
     ) -> None:

@@ -19,7 +19,7 @@ from filegrid.errors import Busy, GridError, NoSpace, VersionConflict
 from filegrid.head.log.corruption import Guard, look_for_damage
 from filegrid.head.state import snapshot
 from filegrid.head.state.nodes import totals
-from filegrid.head.state.schema import ROOT, SECRET, read_registers
+from filegrid.head.state.schema import ROOT, SECRET_TABLES, read_registers
 from filegrid.model import OPERATORS
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.tasks import Tasks, claimed, shielded
@@ -205,7 +205,7 @@ class Backups:
                 header = describe(database, round(self._runtime.wall_seconds() * 1000))
                 self._need_space(_bytes_of(database))
                 with whole_or_gone(self._disk, path):
-                    self._disk.copy_database(database, path, without=SECRET)
+                    self._disk.copy_database(database, path, without=SECRET_TABLES)
             file = self._disk.open(path)
             header.length, header.digest = file.size(), _digest(file)
         return Backup(header, file, path)

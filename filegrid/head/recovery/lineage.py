@@ -16,7 +16,7 @@ from filegrid.errors import AlreadyExists, InvalidRequest, WrongGrid
 from filegrid.head.log.journal import Journal
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.grants import keep_closed
-from filegrid.head.state.revocations import remember
+from filegrid.head.state.revocations import merge_revocations
 from filegrid.head.state.schema import RegisterFile, Registers, open_schema, set_level
 from filegrid.head.state.sessions import MAX_LINEAGE, Sessions, all_sessions
 from filegrid.levels import Level
@@ -103,7 +103,7 @@ def begin_lineage(
             if disk.exists(state):
                 raise AlreadyExists("this head has data already", path)
             with closing(fill(state)) as database:
-                remember(database, revoked, nodes)
+                merge_revocations(database, revoked, nodes)
                 registers = _rename(database, birth, folder.incarnation)
         with closing(Journal.open(disk, folder.within(LOG))) as log:
             log.begin_at(registers.applied_index + 1)

@@ -18,7 +18,7 @@ from filegrid.head.state.attributes import checked
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.schema import ROOT, RegisterFile, set_level
 from filegrid.head.state.sessions import all_sessions, get_session, was_opened
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.levels import Level
 from filegrid.model import Chunk, ChunkLayout, digest_over, join_path, session_of, split_path
 from filegrid.protocol.wire.values_pb2 import Publish
@@ -87,7 +87,7 @@ class _Rebuilding:
         self._database = database
         self._replication = replication
         self._registers = RegisterFile(database)
-        self._tree = Tree(database, self._registers)
+        self._tree = FolderTree(database, self._registers)
         self._contents = Contents(database, self._registers)
         self._lost: tuple[int, str] | None = None
         self._level = Level.FIRST

@@ -18,7 +18,7 @@ from filegrid.head.recovery.backups import Backup, Backups
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.internal_session import InternalSession
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId, Digest, digest_over
 from filegrid.net.chunks.write import store_chunk
@@ -65,7 +65,7 @@ class ScheduledBackups(Worker):
         self,
         runtime: Runtime,
         backups: Backups,
-        namespace: View,
+        namespace: NamespaceView,
         writer: ChunkWriter,
         pool: DataPool,
         *,

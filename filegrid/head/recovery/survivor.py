@@ -36,7 +36,7 @@ def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
         with closing(_log(disk, f"{path}/{LOG}", state)) as log:
             lacks_some = recall(log, state) > 0
             if lacks_some:
-                state.go_on_lacking()
+                state.add_inline_placeholders()
             made_ms = 0
             if _goes_on(log, state.registers()):
                 while entries := log.read(state.applied_index + 1, MAX_APPLIED):
@@ -44,7 +44,7 @@ def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
                     if state.is_long:
                         state.write_back()
                 made_ms = log.read(log.last_index, 1)[0].entry.command.wall_ms
-        lost = state.give_up_lacking() if lacks_some else 0
+        lost = state.mark_inline_lost() if lacks_some else 0
         state.complete()
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         return describe(database, made_ms), lost

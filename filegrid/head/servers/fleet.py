@@ -14,7 +14,7 @@ from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.repair_delay import Restraint
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.redundancy_scheme import decode_scheme
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
 
@@ -43,7 +43,12 @@ class Fleet:
 
     @classmethod
     def of(
-        cls, runtime: Runtime, settings: Settings, namespace: View, *, most_gap_seconds: float
+        cls,
+        runtime: Runtime,
+        settings: Settings,
+        namespace: NamespaceView,
+        *,
+        most_gap_seconds: float,
     ) -> Fleet:
         """Create a fleet from the logged servers. Everything else comes from their reports.
 

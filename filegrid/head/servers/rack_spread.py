@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.registry import Registry
 from filegrid.head.state.chunks import ChunkRecord
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 
 
 class Spread:
     """:ivar possible: whether there is more than one rack; nothing lacks what cannot be had."""
 
-    def __init__(self, namespace: View, liveness: Liveness, registry: Registry) -> None:
+    def __init__(self, namespace: NamespaceView, liveness: Liveness, registry: Registry) -> None:
         self._namespace = namespace
         self._liveness = liveness
         self._registry = registry

@@ -24,7 +24,7 @@ from filegrid.head.servers.registry import Registry
 from filegrid.head.servers.scans import SCAN_PAGE, Pager, Priority, Scans
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.redundancy_scheme import UNREFERENCED, RedundancyScheme
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import Chunk, ChunkId, SessionId, session_of
 from filegrid.protocol.wire.values_pb2 import ChunkRef
 
@@ -91,7 +91,7 @@ class Redundancy:
 
     def __init__(
         self,
-        namespace: View,
+        namespace: NamespaceView,
         locations: Locations,
         liveness: Liveness,
         registry: Registry,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.view import RegisteredServer, Standing, View
+from filegrid.head.state.view import NamespaceView, RegisteredServer, Standing
 
 RACK = "rack:"
 """What a rack is told from a server by, where people name either."""
@@ -18,7 +18,7 @@ class Registry:
     :ivar racks: the rack of each; without servers that joined a moment ago.
     """
 
-    def __init__(self, namespace: View) -> None:
+    def __init__(self, namespace: NamespaceView) -> None:
         self._namespace = namespace
         self._servers: dict[str, RegisteredServer] = {}
         self.leaving: frozenset[str] = frozenset()

@@ -1,1 +1,1 @@
-"""The replicated state: names, contents, sessions, and every change of them that the log has."""
+"""The replicated state machine: the namespace, sessions, and the log commands that change them."""

@@ -1,4 +1,4 @@
-"""Keys as the log has them. Their secrets are in a table of their own, which is in no backup."""
+"""S3 access keys. Their secrets are in a separate table, which backups omit."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 
 MAX_KEYS = 10_000
-"""All of them are listed in one answer."""
+"""The limit on access keys, all of which are listed in a single response."""
 
 HOUR_MS = 3_600_000
 
@@ -34,7 +34,7 @@ _USED = "UPDATE access_keys SET used_ms = ?1 WHERE access_key = ?2 AND used_ms <
 
 
 class FoundKey(NamedTuple):
-    """Whose key it is, and the hour in which it was used last, as far as the log knows."""
+    """The owner of an access key, and the last hour in which the log recorded its use."""
 
     name: str
     used_ms: int
@@ -46,13 +46,13 @@ def find(database: sqlite3.Connection, access_key: str) -> FoundKey | None:
 
 
 def secret_of(database: sqlite3.Connection, access_key: str) -> str | None:
-    """None where there is no such key, or its secret stayed behind when the grid was restored."""
+    """Return a key's secret, or None if the key is unknown or a restore dropped the secret."""
     row = database.execute(_SECRET, (access_key,)).fetchone()
     return row[0] if row else None
 
 
 def listing(database: sqlite3.Connection) -> list[wire.AccessKey]:
-    """All, in the order of the names; without the secrets."""
+    """Return all access keys sorted by name, without their secrets."""
     return [
         wire.AccessKey(
             name=name, access_key=access_key, made_ms=made_ms, used_ms=used_ms, has_secret=known
@@ -62,7 +62,7 @@ def listing(database: sqlite3.Connection) -> list[wire.AccessKey]:
 
 
 class AccessKeys:
-    """The commands; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """The log commands that add and remove access keys and record their use."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
@@ -70,21 +70,27 @@ class AccessKeys:
     def add_key(self, change: wire.AddKey, entry: journal.Entry) -> journal.Outcome:
         name, before = change.name, self._named(change.name)
         if not NAME.fullmatch(name):
-            raise InvalidRequest("a name is 1 to 64 of A-Z, a-z, 0-9, ., _ and -", repr(name[:64]))
+            raise InvalidRequest(
+                "a key name must be 1 to 64 letters, digits, '.', '_' or '-'", repr(name[:64])
+            )
         if not (
             _ACCESS_KEY.fullmatch(change.access_key) and _SECRET_KEY.fullmatch(change.secret_key)
         ):
-            raise InvalidRequest("an access key or a secret of another form", name)
+            raise InvalidRequest("the access key or its secret is malformed", name)
         if change.renew and before is None:
             raise _no_such_key(name)
         if before is not None and not change.renew:
             raise AlreadyExists(
-                "has a key already", name, advice=f"renew it with: filegrid key renew {name}"
+                "this name already has an access key",
+                name,
+                advice=f"renew it with: filegrid key renew {name}",
             )
         if find(self._database, change.access_key) is not None:
-            raise AlreadyExists("this access key is another one's", name, advice="make another")
+            raise AlreadyExists(
+                "this access key is already in use", name, advice="generate another key"
+            )
         if before is None and self._database.execute(_COUNT).fetchone()[0] >= MAX_KEYS:
-            raise InvalidRequest(f"a grid has at most {MAX_KEYS} keys", name)
+            raise InvalidRequest(f"a grid can have at most {MAX_KEYS} access keys", name)
         if before is not None:
             self._drop(name, before)
         self._database.execute(_ADD, (name, change.access_key, entry.command.wall_ms))
@@ -114,13 +120,13 @@ class AccessKeys:
     def _drop(self, name: str, access_key: str) -> None:
         self._database.execute(_DROP, (name,))
         self._database.execute(_DROP_SECRET, (access_key,))
-        tickets.end_all(self._database)  # what a gateway reads for it stops soon
+        tickets.invalidate_all(self._database)  # stop gateway reads in progress for this key
 
 
 def hour_of(wall_ms: int) -> int:
-    """When the hour began."""
+    """Round a time in milliseconds down to the hour."""
     return wall_ms - wall_ms % HOUR_MS
 
 
 def _no_such_key(name: str) -> NoSuchPath:
-    return NoSuchPath("has no key", name, advice="see 'filegrid key ls'")
+    return NoSuchPath("this name has no access key", name, advice="see 'filegrid key ls'")

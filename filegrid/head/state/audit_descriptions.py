@@ -1,4 +1,4 @@
-"""What operators did to the grid itself, in words: for the history of changes."""
+"""Describe administrative commands for the audit log."""
 
 from __future__ import annotations
 
@@ -7,30 +7,32 @@ from typing import Any
 from google.protobuf.descriptor import FieldDescriptor
 from google.protobuf.message import Message
 
-UNTOLD = frozenset({"open_session", "close_session", "stage_chunks"})
-"""Commands of clients that change nothing for others."""
+UNAUDITED = frozenset({"open_session", "close_session", "stage_chunks"})
+"""Client commands that are not audited, because they change nothing that other clients see."""
 
 MAX_TEXT = 1000
-"""Characters: one change may name a million things, and has to fit into an answer."""
+"""The longest description in characters. A command can name a million items, and its audit record
+must fit in a response.
+"""
 
-_TOLD = frozenset(
+_PUBLIC_FIELDS = frozenset(
     {
         *("name", "names", "who", "role", "right", "address", "servers", "standing"),
         *("replication", "spread", "trash_seconds", "quota_bytes", "quota_files", "unset"),
         *("trash_ids", "level", "release", "share"),
     }
 )
-"""Fields of commands that anybody may read: no other is ever told, as it may be a secret."""
+"""The command fields that are safe to publish. Any other field may hold a secret."""
 
 
 def describe(change: Message) -> tuple[str, str]:
-    """The path that a command is about, where there is one, and what else it says."""
-    said = [
+    """Return a command's path, if it has one, and its public fields as text."""
+    pairs = [
         f"{field.name}={_text(field, value)}"
         for field, value in change.ListFields()
-        if field.name in _TOLD
+        if field.name in _PUBLIC_FIELDS
     ]
-    text = " ".join(said)
+    text = " ".join(pairs)
     if len(text) > MAX_TEXT:
         text = f"{text[:MAX_TEXT]}..."
     return getattr(change, "path", ""), text

@@ -1,8 +1,8 @@
-"""Who changed what, the last of it: `filegrid watch` follows it, `filegrid events --who` lists it.
+"""The audit log of recent changes, which `filegrid watch` and `filegrid events --who` read.
 
-A change is noted in the transaction that makes it, so that every head that leads knows all of them,
-in one order and without a gap. Numbers rise by one. Each lineage begins at a number of its own that
-no earlier one comes to: who saw changes that a restore undid is never told that it missed nothing.
+Each change is recorded in the transaction that makes it, so every leader has the same gapless
+sequence. Change numbers increase by one. Each lineage starts at a number that no earlier lineage
+can reach, so a watcher that saw changes undone by a restore always detects the gap.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import sqlite3
 from typing import Any
 
 from filegrid.errors import HistoryGone
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.nodes import NodeRow
 from filegrid.head.state.rows import Row, write_rows
 from filegrid.head.state.schema import MAX_INTEGER, RegisterFile
 from filegrid.levels import Level
@@ -27,20 +27,21 @@ ATTRIBUTES = "attributes"
 RESTORED = "restored"
 
 FILE_KINDS = frozenset({MADE, REPLACED, APPENDED, REMOVED, MOVED, ATTRIBUTES, RESTORED})
-"""What happens to files and folders."""
+"""The kinds of audit records that concern files and folders."""
 
 MAX_CHANGES = 100_000
-"""Kept, and `TRIMMED` more at times."""
+"""The number of audit records kept. The table may exceed it by up to `TRIM_BATCH`."""
 
 MAX_BYTES = 32 * 1024 * 1024
-"""Likewise; of ordinary paths it is less than half of that."""
+"""The size limit of the audit log. With typical paths it uses less than half of this."""
 
-TRIMMED = 1000
-"""The oldest go so many at a time."""
+TRIM_BATCH = 1000
+"""The number of old audit records deleted at a time."""
 
 _LINEAGE_BITS = 44
-"""For the numbers of one lineage: 50 years of 10,000 changes a second. With fewer than 500 lineages
-they are exact in JSON for every reader."""
+"""The bits for change numbers within a lineage: 50 years at 10,000 changes per second. With fewer
+than 500 lineages, every JSON parser represents the numbers exactly.
+"""
 
 _SUMS = "SELECT ifnull(max(number), 0), count(*), ifnull(sum(length(change)), 0) FROM changes"
 _ADD = "INSERT INTO changes VALUES (ROWS)"
@@ -48,39 +49,45 @@ _OLDEST = """SELECT max(number), sum(length(change)) FROM
     (SELECT number, change FROM changes ORDER BY number LIMIT ?)"""
 _TRIM = "DELETE FROM changes WHERE number <= ?"
 _ENDS = """SELECT ifnull((SELECT min(number) FROM changes), 0),
-    ifnull((SELECT max(number) FROM changes), 0)"""  # asked for both at once SQLite reads them all
+    ifnull((SELECT max(number) FROM changes), 0)"""  # min and max together cause a full scan
 _KNOWN = "SELECT 1 FROM changes WHERE number IN (?1, ?1 + 1)"
 _AFTER = "SELECT number, change FROM changes WHERE number > ? ORDER BY number LIMIT ?"
 
 
-class History:
-    """The changes, for those who make them.
+class AuditLog:
+    """The writer of the audit log.
 
-    :ivar noted_index: of the last entry of which something was noted.
+    :ivar noted_index: the index of the last log entry that produced a record.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
         self._registers = registers
-        self.noted_index = 0
-        self._noted: list[Change] = []  # not written yet
-        self._sums: tuple[int, int, int] | None = None  # last number, count and bytes of the table
+        self.recorded_index = 0
+        self._pending: list[Change] = []  # not written yet
+        self._sums: tuple[int, int, int] | None = None  # the table's last number, rows and bytes
 
     def note(self, entry: journal.Entry, kind: str, path: str, **more: Any) -> None:
-        """Something was done by this entry; nothing is noted before all heads know how.
+        """Record a change made by a log entry, provided that all heads support the audit log.
 
         :param more: other fields of wire.Change.
         """
         self._note(entry, Change(kind=kind, path=path, **more))
 
     def touched(
-        self, entry: journal.Entry, kind: str, path: str, node: Stored, folder: int = 0, **more: Any
+        self,
+        entry: journal.Entry,
+        kind: str,
+        path: str,
+        node: NodeRow,
+        folder: int = 0,
+        **more: Any,
     ) -> None:
-        """As :meth:`note`, of a file or folder.
+        """Record a change to a file or folder.
 
-        :param folder: in which it is now, if that is another one.
+        :param folder: the node's new parent, if it has moved.
         """
-        change = Change(**more)  # to set a field takes half as long as to pass it
+        change = Change(**more)  # assigning a field is twice as fast as passing it
         change.kind, change.path = kind, path
         change.version, change.folder = node.version, folder or node.parent
         if node.is_folder:
@@ -93,62 +100,62 @@ class History:
             asker = command.asked_by
             change.at_ms = command.wall_ms
             change.who, change.host = asker.name or command.client, asker.host
-            self.noted_index = entry.index
-            self._noted.append(change)
+            self.recorded_index = entry.index
+            self._pending.append(change)
 
     def write(self) -> None:
-        """Bring the table up to all changes so far: together they take half the time."""
-        noted, self._noted = self._noted, []
-        if not noted:
+        """Write the buffered records in one batch, which takes half the time of single inserts."""
+        pending, self._pending = self._pending, []
+        if not pending:
             return
         last, count, size = self._sums or self._database.execute(_SUMS).fetchone()
         last = max(last, self._registers.now.lineage - 1 << _LINEAGE_BITS)
         rows: list[Row] = []
-        for change in noted:
+        for change in pending:
             stored = change.SerializeToString(deterministic=True)
             last, count, size = last + 1, count + 1, size + len(stored)
             rows.append((last, stored))
-            if count > MAX_CHANGES + TRIMMED or size >= MAX_BYTES:
-                # At the same change at every head, however many each applies at once.
+            if count > MAX_CHANGES + TRIM_BATCH or size >= MAX_BYTES:
+                # Trim at the same record on every head, regardless of its batch size.
                 write_rows(self._database, _ADD, rows)
                 rows.clear()
-                until, trimmed = self._database.execute(_OLDEST, (TRIMMED,)).fetchone()
+                until, trimmed = self._database.execute(_OLDEST, (TRIM_BATCH,)).fetchone()
                 count -= self._database.execute(_TRIM, (until,)).rowcount
                 size -= trimmed
         write_rows(self._database, _ADD, rows)
         self._sums = last, count, size
 
     def forget(self) -> None:
-        """After a rollback: drop what was noted, and what may not be so any more."""
-        self._noted.clear()
+        """Discard buffered records and cached totals after a rollback."""
+        self._pending.clear()
         self._sums = None
 
 
 def ends(database: sqlite3.Connection) -> tuple[int, int]:
-    """The numbers of the first and the last change that are kept; zeros where there is none yet."""
+    """Return the numbers of the first and last retained changes, or zeros if there are none."""
     found: tuple[int, int] = database.execute(_ENDS).fetchone()
     return found
 
 
-def need_all_after(database: sqlite3.Connection, number: int) -> None:
-    """See that all that came after this change is kept.
+def check_retained(database: sqlite3.Connection, number: int) -> None:
+    """Check that every change after `number` is still in the audit log.
 
-    :raises HistoryGone: where it is not, or where this change is no part of the history any more.
+    :raises HistoryGone: if some were trimmed, or `number` is not part of this grid's history.
     """
     if database.execute(_KNOWN, (min(number, MAX_INTEGER - 1),)).fetchone() is None:
         first, last = ends(database)
         if number or last:
-            old = f"changes before {first} are not kept any more"
+            old = f"changes before {first} are no longer in the audit log"
             raise HistoryGone(
-                old if number < first else "no change that this grid knows has this number",
+                old if number < first else "the audit log has no change with this number",
                 str(number),
-                advice=f"list anew, then watch from {last}",
+                advice=f"list the files again, then watch from {last}",
                 latest=last,
             )
 
 
 def changes_after(database: sqlite3.Connection, number: int, limit: int) -> list[Change]:
-    """The next ones, in order."""
+    """Return up to `limit` changes after `number`, in order."""
     found = []
     for key, stored in database.execute(_AFTER, (number, limit)):
         change = Change.FromString(stored)
@@ -158,24 +165,24 @@ def changes_after(database: sqlite3.Connection, number: int, limit: int) -> list
 
 
 def concerns(change: Change, path: str) -> bool:
-    """Whether something happened to what is at this path, or below it.
+    """Return whether a change affects a path or anything below it.
 
-    :param path: as :func:`filegrid.model.join_path` writes it; nothing: everything counts.
+    :param path: normalized by :func:`filegrid.model.join_path`; empty matches every change.
     """
     return (
         not path
         or any(is_within(one, path) for one in (change.path, change.source))
-        or any(is_within(path, one) for one in carried(change))
+        or any(is_within(path, one) for one in affected_subtrees(change))
     )
 
 
-def carried(change: Change) -> list[str]:
-    """Folders that came or went with all that was in them: that tells of everything below."""
+def affected_subtrees(change: Change) -> list[str]:
+    """Return the folders whose whole subtree a change moved, removed or restored."""
     if not change.is_folder or change.kind not in (MOVED, REMOVED, RESTORED):
         return []
     return [one for one in (change.path, change.source) if one]
 
 
 def is_within(path: str, folder: str) -> bool:
-    """Whether a path, where it is one, is this folder or lies below it."""
+    """Return whether a path is `folder` or is below it."""
     return path == folder or (bool(path) and path.startswith(folder.rstrip("/") + "/"))

@@ -1,8 +1,8 @@
-"""The names of the grid as one asker may see them: what requests of clients are answered from.
+"""The namespace filtered by one caller's permissions. Client requests are answered from it.
 
-Under a path somebody sees what he may read, and the folders that lead there; of those nothing but
-their names. All else is "not permitted", whether it exists or not. What has only an id, which could
-be guessed, is for him as if it were gone.
+A caller sees the paths that it may read, and only the names of their ancestor folders. Every other
+path raises NotPermitted, whether or not it exists. An object addressed by an id, which could be
+guessed, appears not to exist.
 """
 
 from __future__ import annotations
@@ -17,17 +17,17 @@ from filegrid.head.state.audit_log import FILE_KINDS, REMOVED, is_within
 from filegrid.head.state.key_listing import list_page
 from filegrid.head.state.nodes import (
     COLUMNS,
-    Stored,
+    NodeRow,
     children_from,
     find_at_once,
     listing_limit,
     need,
     totals,
 )
-from filegrid.head.state.policies import Listed, nearest_folder
+from filegrid.head.state.policies import ListedPolicy, nearest_folder
 from filegrid.head.state.rows import read_rows
-from filegrid.head.state.trash import Thrown
-from filegrid.head.state.view import View
+from filegrid.head.state.trash import TrashEntry
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import MAX_FOUND_PATH_BYTES, Chunk, Right, join_path, split_path
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -37,19 +37,19 @@ from filegrid.protocol.wire.history_pb2 import Change
 _NODE_OF = "SELECT node FROM contents WHERE content_id = ?"
 _BY_ID = COLUMNS + "WHERE id IN (ROWS)"
 
-MAX_LOOKED_AT = 1000
-"""In the trash at once; others wait meanwhile."""
+MAX_TRASH_SCAN = 1000
+"""The most trash entries scanned per request, because the scan blocks other requests."""
 
 
-class Sight:
-    """What one asker sees, for the time of one request.
+class AuthorizedView:
+    """One caller's view of the namespace, valid for one request.
 
-    :param known: what he may do with some nodes, as far as that was looked up; it is added to.
+    :param known: a cache of the caller's permissions by node id, which this view adds to.
     """
 
     def __init__(
         self,
-        view: View,
+        view: NamespaceView,
         asker: journal.Asker,
         known: dict[int, Right],
     ) -> None:
@@ -57,17 +57,17 @@ class Sight:
         self._asker = asker
         self._sees_all = view.is_open or asker.is_operator
         self._known = known
-        self._shown: set[bytes] = set()  # contents of files that he may read
+        self._authorized_contents: set[bytes] = set()  # content ids of files already authorized
 
     @property
     def _reads(self) -> sqlite3.Connection:
-        """Not always the same, while a request waits for something."""
+        """The current read connection, which can change while a request waits."""
         return self._view.reads
 
-    # Rights
+    # Permissions
 
     def may(self, right: Right, path: str) -> bool:
-        """Whether he may do this at a path, which need not exist."""
+        """Return whether the caller has a permission at a path, which need not exist."""
         if self._sees_all:
             return True
         names = split_path(path, MAX_FOUND_PATH_BYTES)
@@ -75,12 +75,12 @@ class Sight:
             return self._at(nearest_folder(self._reads, names)) >= right
 
     def need(self, right: Right, path: str) -> None:
-        """:raises NotPermitted: where he may not."""
+        """Raise NotPermitted unless the caller has a permission at a path."""
         if not self.may(right, path):
-            raise grants.refusal(self._asker, right, path)
+            raise grants.permission_denied(self._asker, right, path)
 
     def _at(self, node: int) -> Right:
-        if self._sees_all:  # others of the same name may not, and `known` is for them, too
+        if self._sees_all:  # bypass the cache, which non-operators of the same name share
             return Right.MANAGE
         right = self._known.get(node)
         if right is None:
@@ -90,19 +90,19 @@ class Sight:
     def _right_at(self, node: int) -> Right:
         return grants.right_at(self._reads, self._asker, node)
 
-    def _judged_by(self, found: Stored) -> int:
-        """The node of which the right counts for what was found: rights are those of folders."""
+    def _permission_node(self, found: NodeRow) -> int:
+        """Return the node whose permissions apply to `found`: a file uses those of its folder."""
         return found.id if found.is_folder else found.parent
 
-    def _find_known(self, names: Sequence[str]) -> Stored | None:
-        """What most look for, by one statement: it is there, and in a folder that is known."""
+    def _find_known(self, names: Sequence[str]) -> NodeRow | None:
+        """Look up a path with one query if it exists in a folder cached as readable."""
         found = find_at_once(self._reads, names)
         if found is None or symlinks.target(found):
             return None
-        right = self._known.get(self._judged_by(found), Right.NONE)
+        right = self._known.get(self._permission_node(found), Right.NONE)
         return found if right >= Right.READ else None
 
-    # Names: each as the method of this name in View, or "not permitted".
+    # Paths: these mirror the methods of the unfiltered view, and may raise NotPermitted.
 
     def stat(self, path: str) -> wire.Node:
         if self._sees_all:
@@ -114,7 +114,7 @@ class Sight:
             return self._show(self._find(names), join_path(names))
 
     def opened(self, path: str) -> wire.Node:
-        """Links open nothing that he may not read under its own path."""
+        """Stat a path, following symbolic links. The caller must be able to read the target."""
         if self._sees_all:
             return self._view.opened(path)
         names = split_path(path, MAX_FOUND_PATH_BYTES)
@@ -126,7 +126,7 @@ class Sight:
                 return self._show(self._find(names, found), join_path(names))
             try:
                 way, found = symlinks.follow(self._find, names)
-            except NotPermitted:  # which names a folder on the way, or where a link leads
+            except NotPermitted:  # the error would reveal an ancestor or a link target
                 raise self._refusal(names) from None
             return self._show(found, join_path(way))
 
@@ -151,17 +151,17 @@ class Sight:
         with self._view.moment():
             folder = self._find(names)
             if folder.is_folder and self._at(folder.id) < Right.READ:
-                return self._list_way(folder.id, names, after, limit, with_totals)
+                return self._list_ancestor(folder.id, names, after, limit, with_totals)
             listing = self._view.list_folder(path, after, limit, with_totals=with_totals)
-        self._shown.update(node.content_id for node in listing.nodes)
+        self._authorized_contents.update(node.content_id for node in listing.nodes)
         return listing
 
-    def _list_way(
+    def _list_ancestor(
         self, folder: int, names: Sequence[str], after: str, limit: int, with_totals: bool
     ) -> head_pb2.Listing:
-        """The folders that lead to what he may read; they add up to that."""
+        """List the subfolders that lead to readable paths, with totals of only those paths."""
         ways = self._ways[folder]
-        found = [one for one in self._on_way(folder) if one.name > after.encode()]
+        found = [one for one in self._visible_subfolders(folder) if one.name > after.encode()]
         limit = listing_limit(names, limit)
         listing = head_pb2.Listing(more=len(found) > limit, in_part=True)
         for node in found[:limit]:
@@ -174,31 +174,29 @@ class Sight:
                 listing.totals.add(files=files, bytes=size)
         return listing
 
-    def _on_way(self, folder: int) -> list[Stored]:
-        """Folders in it that lead to what he may read, in the order of their names."""
+    def _visible_subfolders(self, folder: int) -> list[NodeRow]:
+        """Return the subfolders that lead to readable paths, sorted by name."""
         rows = read_rows(self._reads, _BY_ID, [(one,) for one in self._ways.get(folder, ())])
-        return sorted(map(Stored._make, rows), key=lambda one: one.name)
+        return sorted(map(NodeRow._make, rows), key=lambda one: one.name)
 
-    def list_keys(self, request: head_pb2.ListKeys, most: int) -> head_pb2.Keys:
-        """As :func:`filegrid.head.state.key_listing.list_page`; where he may not read there are
-        none.
-        """
+    def list_keys(self, request: head_pb2.ListKeys, max_count: int) -> head_pb2.Keys:
+        """Return a page of S3-style keys, omitting those that the caller may not read."""
         with self._view.moment():
-            return list_page(self._children, self._has_files, request, most)
+            return list_page(self._children, self._has_files, request, max_count)
 
-    def _children(self, folder: int, name: bytes, limit: int) -> list[Stored]:
+    def _children(self, folder: int, name: bytes, limit: int) -> list[NodeRow]:
         if self._sees_all or self._at(folder) >= Right.READ:
             return children_from(self._reads, folder, name, limit)
-        return [one for one in self._on_way(folder) if one.name >= name][:limit]
+        return [one for one in self._visible_subfolders(folder) if one.name >= name][:limit]
 
     def _has_files(self, folder: int) -> bool:
         sees = self._sees_all or self._at(folder) >= Right.READ
         return sees and totals(self._reads, folder)[0] > 0
 
-    def _find(self, names: Sequence[str], found: Stored | None = None) -> Stored:
-        """What is at the end of `names`, as far as he may know.
+    def _find(self, names: Sequence[str], found: NodeRow | None = None) -> NodeRow:
+        """Resolve a path without revealing anything that the caller may not see.
 
-        :param found: where it is known already.
+        :param found: the node, if it has already been looked up.
         """
         missing: GridError | None = None
         if found is None:
@@ -206,7 +204,9 @@ class Sight:
                 found = find_at_once(self._reads, names) or need(self._reads, names)
             except GridError as error:
                 missing = error
-        folder = nearest_folder(self._reads, names) if found is None else self._judged_by(found)
+        folder = (
+            nearest_folder(self._reads, names) if found is None else self._permission_node(found)
+        )
         if self._at(folder) >= Right.READ:
             if found is None:
                 assert missing is not None
@@ -217,34 +217,33 @@ class Sight:
         raise self._refusal(names)
 
     def _refusal(self, names: Sequence[str]) -> GridError:
-        return grants.refusal(self._asker, Right.READ, join_path(names))
+        return grants.permission_denied(self._asker, Right.READ, join_path(names))
 
-    def _show(self, found: Stored, path: str) -> wire.Node:
+    def _show(self, found: NodeRow, path: str) -> wire.Node:
         if found.content_id is not None:
-            self._shown.add(found.content_id)
+            self._authorized_contents.add(found.content_id)
         return found.to_wire(path)
 
     @cached_property
     def _ways(self) -> dict[int, dict[int, list[int]]]:
-        return grants.ways(self._reads, self._asker.name)
+        return grants.readable_routes(self._reads, self._asker.name)
 
-    # What has only an id.
+    # Objects addressed by id
 
     def manifest(self, content_id: bytes, first: int, limit: int) -> tuple[list[Chunk], bool]:
-        """As :meth:`View.manifest`; of what was replaced or removed too, as long as it is there."""
+        """Return a page of a readable manifest, including that of a trashed version."""
         with self._view.moment():
-            if not self._sees_all and content_id not in self._shown:
+            if not self._sees_all and content_id not in self._authorized_contents:
                 row = self._reads.execute(_NODE_OF, (content_id,)).fetchone()
                 if row is None or self._at(row[0]) < Right.READ:
-                    return self._view.manifest(b"", first, limit)  # as of none
+                    return self._view.manifest(b"", first, limit)  # fail as for an unknown id
             return self._view.manifest(content_id, first, limit)
 
-    def list_trash(self, after: int, limit: int) -> tuple[list[Thrown], int | None]:
-        """The next of what was removed where he may read; and after which number others may
-        follow, or None."""
-        most = limit if self._sees_all else MAX_LOOKED_AT
-        found = self._view.list_trash(after, most)
-        more = found[-1].id if len(found) == most else None
+    def list_trash(self, after: int, limit: int) -> tuple[list[TrashEntry], int | None]:
+        """Return a page of readable trash entries, and the next cursor or None."""
+        max_count = limit if self._sees_all else MAX_TRASH_SCAN
+        found = self._view.list_trash(after, max_count)
+        more = found[-1].id if len(found) == max_count else None
         if not self._sees_all:
             found = [one for one in found if self._at(one.id) >= Right.READ]
         return found, more
@@ -252,25 +251,26 @@ class Sight:
     def changes_after(
         self, number: int, path: str, limit: int, *, as_kept: bool = False
     ) -> tuple[list[Change], int]:
-        """The next changes of those that he may know of, out of `limit`; and the number of the last
-        that was looked at. What comes from where he sees nothing, or goes there, is told without
-        that. Of the grid itself he knows what he did.
+        """Scan up to `limit` audit records; return the visible ones and the last number scanned.
 
-        :param path: which he watches.
+        A move from or to an invisible folder is reported without that path. Of the administrative
+        changes, the caller sees only its own.
+
+        :param path: the path being watched.
         """
         found = self._view.changes_after(number, limit, as_kept=as_kept)
         last = found[-1].number if found else number
         if not self._sees_all:
             with self._view.moment():
-                found = [one for one in found if self._may_know(one, path)]
+                found = [one for one in found if self._filter_change(one, path)]
         return found, last
 
-    def _may_know(self, change: Change, path: str) -> bool:
+    def _filter_change(self, change: Change, path: str) -> bool:
         if change.kind not in FILE_KINDS:
             return change.who == self._asker.name
         leads = change.node in self._leading
         here = leads or any(self._at(one) >= Right.READ for one in (change.node, change.folder))
-        # Where a folder was before it was his, nobody tells him who does not know it.
+        # Reveal a granted folder's old path only to a caller that was already watching it.
         knows_source = leads and is_within(path, change.source)
         if not knows_source and self._at(change.source_folder) < Right.READ:
             change.source = ""
@@ -281,11 +281,11 @@ class Sight:
 
     @cached_property
     def _leading(self) -> frozenset[int]:
-        return grants.leading(self._reads, self._asker.name)
+        return grants.granted_ancestors(self._reads, self._asker.name)
 
-    def list_policies(self, after: int, limit: int) -> list[Listed]:
-        """Of the folders that he may read."""
-        found: list[Listed] = []
+    def list_policies(self, after: int, limit: int) -> list[ListedPolicy]:
+        """Return a page of the policies of folders that the caller may read."""
+        found: list[ListedPolicy] = []
         while len(found) < limit:
             page = self._view.list_policies(after, limit)
             found += [one for one in page if self._sees_all or self._at(one.folder) >= Right.READ]
@@ -297,8 +297,10 @@ class Sight:
     def list_grants(
         self, path: str, after: tuple[int, str], limit: int
     ) -> tuple[list[grants.Grant], tuple[int, str] | None]:
-        """The next of those that hold at a path or below it: his own, and where he may grant those
-        of others too; and after which one others may follow, or None."""
+        """Return a page of the grants that apply at or below a path, and the next cursor or None.
+
+        The caller sees its own grants, and all grants on folders that it manages.
+        """
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         with self._view.moment():
             self._find(names)
@@ -316,8 +318,9 @@ class Sight:
     def list_shares(
         self, after: str, limit: int, log_time_ms: int
     ) -> tuple[list[shares.Share], str]:
-        """The next links that he made, or could end; and after which id others may follow, or
-        nothing."""
+        """Return a page of the share links that the caller created or may revoke, and the next
+        cursor, which is empty at the end.
+        """
         with self._view.moment():
             found = shares.listing(self._reads, after, limit, log_time_ms)
             last = found[-1].id if len(found) == limit else ""

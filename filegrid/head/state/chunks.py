@@ -10,9 +10,9 @@ from typing import NamedTuple
 from filegrid.errors import ContentCollected
 from filegrid.head.state import inline_view as waiting
 from filegrid.head.state import policies, snapshot, stored_backups
-from filegrid.head.state.extents import first_part, place_of
-from filegrid.head.state.inline import Fresh, Place
-from filegrid.head.state.nodes import names_to, told_path
+from filegrid.head.state.extents import decode_position, first_extent
+from filegrid.head.state.inline import ChunkKey, InlineData
+from filegrid.head.state.nodes import names_to, origin_path
 from filegrid.head.state.redundancy_scheme import (
     UNREFERENCED,
     RedundancyScheme,
@@ -77,15 +77,15 @@ class ChunkRecord(NamedTuple):
     @property
     def chunk_index(self) -> int:
         """Of the file's chunk that it is, or is a part of."""
-        return place_of(self.position)[0]
+        return decode_position(self.position)[0]
 
 
 class ChunkView:
-    """The part of :class:`.view.View` that is about chunks."""
+    """The part of :class:`.view.NamespaceView` that is about chunks."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._readers = database
-        self._fresh: Mapping[bytes, Fresh] = {}  # what inline.py keeps in memory
+        self._fresh: Mapping[bytes, InlineData] = {}  # what inline.py keeps in memory
 
     @property
     def reads(self) -> sqlite3.Connection:
@@ -119,25 +119,25 @@ class ChunkView:
         """The bytes of a chunk that is not on chunk servers yet; None where it is, or is gone."""
         return waiting.data_of(self.reads, self._fresh, (content_id, index))
 
-    def fresh(self, content_id: bytes) -> Fresh | None:
+    def fresh(self, content_id: bytes) -> InlineData | None:
         """Such bytes, where memory has them. The database is not asked."""
         return self._fresh.get(content_id)
 
-    def waiting_places(self, content_id: bytes | None = None) -> list[Place]:
+    def waiting_places(self, content_id: bytes | None = None) -> list[ChunkKey]:
         """Where such chunks are: in one content, or in all."""
         if content_id is not None:
             return waiting.places_of(self.reads, self._fresh, content_id)
         return waiting.places(self.reads, self._fresh)
 
-    def waiting(self, places: Sequence[Place]) -> list[waiting.Waiting]:
+    def waiting(self, places: Sequence[ChunkKey]) -> list[waiting.UnflushedChunk]:
         """Those of these that are not on chunk servers yet."""
         with self.moment():
-            return waiting.described(self.reads, self._fresh, places)
+            return waiting.unflushed_chunks(self.reads, self._fresh, places)
 
     def _parts(self, content_id: bytes, index: int) -> tuple[Extent, ...]:
-        places = (content_id, first_part(index), first_part(index + 1))
+        places = (content_id, first_extent(index), first_extent(index + 1))
         return tuple(
-            Extent(place_of(position)[1] or 0, Chunk(chunk_id, length, digest))
+            Extent(decode_position(position)[1] or 0, Chunk(chunk_id, length, digest))
             for position, chunk_id, length, digest in self.reads.execute(_PARTS, places)
         )
 
@@ -222,17 +222,17 @@ class ChunkView:
         names = names_to(self.reads, node)
         if names is not None:
             return join_path(names)
-        return STORED_AS if stored_backups.is_kept(self.reads, node) else ""
+        return STORED_AS if stored_backups.is_backup(self.reads, node) else ""
 
     def origin(self, record: ChunkRecord) -> ChunkOrigin:
         """What a replica of the chunk says of itself on disk."""
-        index, start = place_of(record.position)
+        index, start = decode_position(record.position)
         origin = ChunkOrigin(content_id=record.content_id, index=index)
         with self.moment():
             row = self.reads.execute(_ORIGIN, (record.content_id,)).fetchone()
             if row is None:
                 return origin
-            origin.path = told_path(self._path_to(row[0]))
+            origin.path = origin_path(self._path_to(row[0]))
             if start is not None:
                 self._say_part(origin, start)
         _, origin.chunk_bytes, origin.chunk_count, origin.replication, origin.written_ms = row

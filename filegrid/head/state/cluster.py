@@ -1,4 +1,4 @@
-"""What the commands of the log do to the grid itself: who leads it, and who belongs to it."""
+"""The log commands that create the grid and change its heads, chunk servers and level."""
 
 from __future__ import annotations
 
@@ -35,10 +35,8 @@ _SET_SERVER = """INSERT INTO servers (name, incarnation, rack, address) VALUES (
 _SET_STANDING = "UPDATE servers SET standing = ?1 WHERE name = ?2 AND standing <> ?1"
 
 
-class Grid:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
-    all.
-    """
+class ClusterCommands:
+    """The handlers of the log commands that concern the cluster rather than its files."""
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
@@ -47,9 +45,11 @@ class Grid:
     def create_grid(self, change: journal.CreateGrid, entry: journal.Entry) -> journal.Outcome:
         now = self._registers.now
         if now.grid_id:
-            raise AlreadyExists("a grid is created once", now.grid_id)  # R1
+            raise AlreadyExists("the grid has already been created", now.grid_id)  # R1
         if not change.grid_id or not 0 < change.lineage <= MAX_LINEAGE:
-            raise InvalidRequest("a grid has an id and a lineage", change.grid_id)
+            raise InvalidRequest(
+                "cannot create a grid without an id and a valid lineage", change.grid_id
+            )
         now.grid_id, now.lineage = change.grid_id, change.lineage
         now.founding = change.founding.hex()
         return journal.Outcome(count=1)
@@ -82,9 +82,11 @@ class Grid:
         return journal.Outcome(count=1)
 
     def set_standing(self, change: journal.SetStanding, entry: journal.Entry) -> journal.Outcome:
-        """Of one that was not drained to the end, "drained" says nothing: the drain was undone."""
+        """Set the drain state of servers. "Drained" is ignored if the drain was cancelled."""
         if change.standing not in journal.Standing.values():
-            raise InvalidRequest("a standing that this release does not know", str(change.standing))
+            raise InvalidRequest(
+                "this release does not support that drain state", str(change.standing)
+            )
         count = 0
         for name in change.servers:
             before = self._database.execute(_STANDING, (name,)).fetchone()
@@ -99,16 +101,16 @@ class Grid:
     def add_head(self, change: wire.AddHead, entry: journal.Entry) -> journal.Outcome:
         count = self._database.execute(_COUNT_HEADS, (change.name,)).fetchone()[0]
         if count >= MAX_HEADS:
-            raise InvalidRequest(f"a grid has at most {MAX_HEADS} heads", change.name)
+            raise InvalidRequest(f"a grid can have at most {MAX_HEADS} heads", change.name)
         self._database.execute(_SET_HEAD, (change.name, change.address, 1))
         return journal.Outcome(count=1)
 
     def remove_head(self, change: wire.RemoveHead, entry: journal.Entry) -> journal.Outcome:
         if not self._database.execute(_IS_HEAD, (change.name,)).fetchone():
-            raise InvalidRequest("there is no such head", change.name, advice=_SEE_STATUS)
+            raise InvalidRequest("no such head", change.name, advice=_SEE_STATUS)
         if not self._database.execute(_ANOTHER_HEAD, (change.name,)).fetchone():
             raise InvalidRequest(
-                "no other head would have a vote", change.name, advice="add another one first"
+                "cannot remove the last voting head", change.name, advice="add another head first"
             )
         self._database.execute(_DROP_HEAD, (change.name,))
         return journal.Outcome(count=1)

@@ -1,8 +1,8 @@
-"""The commands of the log, each applied once, by the part of the namespace that it is about.
+"""Dispatch each log command to its handler, and apply it exactly once.
 
-What becomes of a command is a function of its entry and of the state alone: no clock, no random
-number, no order that the log did not give. It first looks, and may raise; once it has begun to
-change something it cannot fail, so that a fault has changed nothing.
+Every handler is deterministic: its outcome depends only on the entry and the state, never on a
+clock, a random number or an order that the log does not define. A handler validates first and may
+raise. Once it starts to modify the state it cannot fail, so a fault changes nothing.
 """
 
 from __future__ import annotations
@@ -13,76 +13,78 @@ from typing import Any
 
 from filegrid.errors import GridError, InvalidRequest, to_fault
 from filegrid.head.state.access_keys import AccessKeys
-from filegrid.head.state.audit_descriptions import UNTOLD, describe
-from filegrid.head.state.audit_log import History
-from filegrid.head.state.cluster import Grid
+from filegrid.head.state.audit_descriptions import UNAUDITED, describe
+from filegrid.head.state.audit_log import AuditLog
+from filegrid.head.state.cluster import ClusterCommands
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.copies import Copies
-from filegrid.head.state.files import Files
-from filegrid.head.state.grants import Rights
-from filegrid.head.state.invitations import Joining
+from filegrid.head.state.files import FileCommands
+from filegrid.head.state.grants import Grants
+from filegrid.head.state.invitations import InvitationCommands
 from filegrid.head.state.policies import Policies
-from filegrid.head.state.required_permissions import Demands
-from filegrid.head.state.revocations import Revoking
+from filegrid.head.state.required_permissions import PermissionChecker
+from filegrid.head.state.revocations import RevocationCommands
 from filegrid.head.state.schema import RegisterFile
 from filegrid.head.state.sessions import Sessions
 from filegrid.head.state.shares import Shares
 from filegrid.head.state.stored_backups import StoredBackups
-from filegrid.head.state.tickets import Tickets
+from filegrid.head.state.tickets import TicketCommands
 from filegrid.head.state.trash import Trash
-from filegrid.head.state.tree import Tree
-from filegrid.head.state.uploads import Uploads
+from filegrid.head.state.tree import FolderTree
+from filegrid.head.state.uploads import UploadCommands
 from filegrid.levels import check_entry_supported, strip_to_level
 from filegrid.model import split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 
-_TOGETHER = frozenset(
+_BATCHABLE = frozenset(
     {"publish", "copy_file", "rename", "remove", "make_folder", "set_attributes", "keep_sessions"}
 )
-"""What looks at the tables only through those who know what is not written yet. All other commands
-are rare, and find everything written."""
+"""Commands that read tables only through the write buffers, and so can be batched. All other
+commands are rare; the buffers are written before they run.
+"""
 
-_TOLD = _TOGETHER | UNTOLD
+_NOT_ADMINISTRATIVE = _BATCHABLE | UNAUDITED
 
-MAX_FEW = 64
-"""Chunks that one command names or takes over, or folders on the way to the one that it makes."""
+MAX_CHEAP_ITEMS = 64
+"""The most chunks, or path components, in a command that counts as cheap."""
 
-MAX_SETTLED = 256
-"""Files that a leader settles by one command: a few parcels, which are on their way at the same
-time."""
+MAX_FLUSHED_FILES = 256
+"""The most inline files flushed by one command: a few batches, which are in flight together."""
 
 
-def touches_few(command: journal.Command) -> bool:
-    """Whether it is applied within a fraction of a millisecond, as a rule."""
+def is_cheap(command: journal.Command) -> bool:
+    """Return whether a command normally takes under a millisecond to apply."""
     kind = command.WhichOneof("change")
     if kind == "publish":
         change = command.publish
-        return change.first_index + change.inherited_chunks + len(change.chunks) <= MAX_FEW
+        return change.first_index + change.inherited_chunks + len(change.chunks) <= MAX_CHEAP_ITEMS
     if kind == "make_folder":
-        return command.make_folder.path.count("/") <= MAX_FEW
-    if kind == "settle":  # some milliseconds, and many times that beside a thread that is busy
-        return len(command.settle.settled) <= MAX_SETTLED
-    # With the end of an upload goes all that was staged for it.
-    return kind in _TOGETHER and kind not in ("copy_file", "keep_sessions")
+        return command.make_folder.path.count("/") <= MAX_CHEAP_ITEMS
+    if kind == "settle":  # takes a few milliseconds here, but far longer on a contended thread
+        return len(command.settle.settled) <= MAX_FLUSHED_FILES
+    # keep_sessions can end uploads, which deletes all of their staged chunks.
+    return kind in _BATCHABLE and kind not in ("copy_file", "keep_sessions")
 
 
-class Changes:
-    """The commands, each applied in the transaction of the caller."""
+class CommandDispatcher:
+    """The dispatcher that applies log commands within the caller's transaction."""
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._registers = registers
-        self._tree = Tree(database, registers)
+        self._tree = FolderTree(database, registers)
         self._sessions = Sessions(database, registers)
         self._contents = Contents(database, registers, self._sessions.first_open)
         self.inline = self._contents.inline
         self._policies = Policies(database, self._tree, self._contents)
-        self._rights = Rights(database, self._tree)
+        self._rights = Grants(database, self._tree)
         self._trash = Trash(database, registers, self._tree, self._contents, self._rights)
-        self._demands = Demands(database, registers, self._tree, self._rights, self._trash)
-        self._history = History(database, registers)
+        self._permissions = PermissionChecker(
+            database, registers, self._tree, self._rights, self._trash
+        )
+        self._audit_log = AuditLog(database, registers)
         shares = Shares(database, registers, self._tree)
-        files = Files(
+        files = FileCommands(
             database,
             registers,
             self._tree,
@@ -90,17 +92,19 @@ class Changes:
             self._policies,
             self._trash,
             self._rights,
-            self._history,
+            self._audit_log,
             shares,
         )
-        copies = Copies(database, self._tree, self._contents, self._policies, files, self._history)
-        uploads = Uploads(self._sessions, self._contents)
+        copies = Copies(
+            database, self._tree, self._contents, self._policies, files, self._audit_log
+        )
+        uploads = UploadCommands(self._sessions, self._contents)
         stored_backups = StoredBackups(database, self._tree, self._contents, self._trash)
-        grid = Grid(database, registers)
+        grid = ClusterCommands(database, registers)
         keys = AccessKeys(database)
-        joining = Joining(database, registers)
-        tickets = Tickets(database)
-        self._of_clients: dict[str, Callable[[Any, journal.Entry], journal.Outcome]] = {
+        invitations = InvitationCommands(database, registers)
+        tickets = TicketCommands(database)
+        self._client_handlers: dict[str, Callable[[Any, journal.Entry], journal.Outcome]] = {
             "close_session": uploads.close_session,
             "make_folder": files.make_folder,
             "set_attributes": files.set_attributes,
@@ -116,13 +120,13 @@ class Changes:
             "keep_backup": stored_backups.keep,
             "make_whole": uploads.make_whole,
             "settle": uploads.settle,
-            "revoke": Revoking(database, registers, uploads.end_session).revoke,
+            "revoke": RevocationCommands(database, registers, uploads.end_session).revoke,
             "add_key": keys.add_key,
             "remove_key": keys.remove_key,
             "add_share": shares.add_share,
             "remove_share": shares.remove_share,
         }
-        self._of_heads: dict[str, Callable[[Any, journal.Entry], journal.Outcome]] = {
+        self._head_handlers: dict[str, Callable[[Any, journal.Entry], journal.Outcome]] = {
             "create_grid": grid.create_grid,
             "barrier": grid.barrier,
             "open_session": uploads.open_session,
@@ -140,14 +144,14 @@ class Changes:
             "remove_head": grid.remove_head,
             "raise_level": grid.raise_level,
             "note_keys": keys.note_keys,
-            "delegate": joining.delegate,
-            "invite": joining.invite,
-            "join": joining.join,
+            "delegate": invitations.delegate,
+            "invite": invitations.invite,
+            "join": invitations.join,
             "begin_ticket_period": tickets.begin_period,
         }
 
     def fetch(self, entries: Sequence[journal.Entry]) -> None:
-        """Read at once what these entries will look at. Nothing is wrong where that is missing."""
+        """Prefetch the rows that these entries will read. This is only an optimization."""
         paths: list[list[str]] = []
         publishes: list[wire.Publish] = []
         for entry in entries:
@@ -168,32 +172,32 @@ class Changes:
                 elif kind == "set_attributes":
                     paths.append(split_path(command.set_attributes.path))
             except GridError:
-                continue  # applying the entry will say it
+                continue  # applying the entry reports the error
         self._tree.fetch(paths)
         self._contents.fetch(publishes)
 
     def apply(self, entry: journal.Entry) -> journal.Outcome:
-        """Apply one entry; a fault of it is an outcome like others.
+        """Apply one entry and return its outcome, which may be a fault.
 
-        :raises UnsupportedVersion: where only a later release can apply it.
+        :raises UnsupportedVersion: if the entry requires a later release.
         """
         now = self._registers.now
         entry = strip_to_level(entry, now.level)
         command = entry.command
         kind = command.WhichOneof("change") or ""
         change = getattr(command, kind, None)
-        alone = kind not in _TOGETHER
+        alone = kind not in _BATCHABLE
         if alone:
             check_entry_supported(entry)
             self._write()
         now.log_time_ms = max(now.log_time_ms, command.log_time_ms)
         try:
-            if kind in self._of_clients:
+            if kind in self._client_handlers:
                 outcome = self._apply_once(kind, change, entry)
             else:
-                self._demands.check(kind, command)
-                outcome = self._of_heads[kind](change, entry)
-                self._note_operation(kind, change, entry)
+                self._permissions.check(kind, command)
+                outcome = self._head_handlers[kind](change, entry)
+                self._audit_operation(kind, change, entry)
         except GridError as error:
             outcome = journal.Outcome(fault=to_fault(error))
         if alone:
@@ -203,31 +207,31 @@ class Changes:
 
     @property
     def is_open(self) -> bool:
-        """Whether nothing is granted, and so everybody may do everything."""
+        """Whether the grid has no grants, so that every client has full access."""
         return self._rights.is_open
 
-    def _note_operation(self, kind: str, change: Any, entry: journal.Entry) -> None:
-        """What somebody did that is not told yet, as of a file, was done to the grid itself."""
-        is_told = kind in _TOLD or self._history.noted_index == entry.index
-        if not is_told and (entry.command.asked_by.name or kind == "raise_level"):
+    def _audit_operation(self, kind: str, change: Any, entry: journal.Entry) -> None:
+        """Audit an administrative command, unless it was already audited as a file change."""
+        is_covered = kind in _NOT_ADMINISTRATIVE or self._audit_log.recorded_index == entry.index
+        if not is_covered and (entry.command.asked_by.name or kind == "raise_level"):
             path, text = describe(change)
-            self._history.note(entry, kind, path, text=text)
+            self._audit_log.note(entry, kind, path, text=text)
 
     def finish(self) -> None:
-        """Write what was gathered over the entries of one transaction."""
+        """Write everything that was buffered during the transaction."""
         self._tree.end()
         self._contents.end()
         self._trash.write()
-        self._history.write()
+        self._audit_log.write()
         self._sessions.finish()
         self._registers.save()
 
     def forget(self) -> None:
-        """After a rollback."""
+        """Discard all buffers and caches after a rollback."""
         self._tree.forget()
         self._contents.forget()
         self._trash.forget()
-        self._history.forget()
+        self._audit_log.forget()
         self._policies.forget()
         self._rights.forget()
         self._sessions.forget()
@@ -239,22 +243,22 @@ class Changes:
         self._trash.write()
 
     def _apply_once(self, kind: str, change: Any, entry: journal.Entry) -> journal.Outcome:
-        """Every change of a client goes by its session, and its answer is kept with it (R10)."""
+        """Apply a client command idempotently, recording its outcome in its session (R10)."""
         command = entry.command
         once = command.once
         if not once.session:
-            raise InvalidRequest("a change without a session")
+            raise InvalidRequest("the request changes the grid but has no session")
         before = self._sessions.admit(once, command.client)
         if before is not None:
             return before
         try:
-            self._demands.check(kind, command)
-            outcome = self._of_clients[kind](change, entry)
-            self._note_operation(kind, change, entry)
+            self._permissions.check(kind, command)
+            outcome = self._client_handlers[kind](change, entry)
+            self._audit_operation(kind, change, entry)
         except GridError as error:
             outcome = journal.Outcome(fault=to_fault(error))
-        except OverflowError as error:  # every head would end, and again whenever it starts
-            fault = to_fault(InvalidRequest(f"a number in it is too large ({error})"))
+        except OverflowError as error:  # otherwise every head would crash, and again on restart
+            fault = to_fault(InvalidRequest(f"a number in the request is too large ({error})"))
             outcome = journal.Outcome(fault=fault)
         self._sessions.record(once, outcome)
         return outcome

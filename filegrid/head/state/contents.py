@@ -7,14 +7,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
 from filegrid.errors import InvalidRequest
 from filegrid.head.state.extents import (
-    MAX_PARTS,
-    MAX_WITH_PARTS,
+    MAX_CHUNKS_WITH_EXTENTS,
+    MAX_EXTENTS,
+    extent_position,
+    first_extent,
     first_new,
-    first_part,
-    part_position,
 )
-from filegrid.head.state.inline import Fresh, Inline, check_short
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.inline import InlineData, InlineStore, check_inline
+from filegrid.head.state.nodes import NodeRow
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import MAX_INTEGER, RegisterFile
 from filegrid.model import (
@@ -105,7 +105,7 @@ class Contents:
         self._unused: set[bytes] = set()  # ids of contents and chunks that nothing has
         self._new_contents: list[Row] = []
         self._new_chunks: list[Row] = []
-        self.inline = Inline(database, registers)
+        self.inline = InlineStore(database, registers)
 
     # Looking
 
@@ -192,7 +192,7 @@ class Contents:
         if not 0 < chunk_bytes <= MAX_CHUNK_BYTES or chunk_bytes % BLOCK_BYTES:
             raise InvalidRequest(f"chunk_bytes is a multiple of {BLOCK_BYTES}", publish.path)
         if publish.data_digest:
-            check_short(publish, replication)
+            check_inline(publish, replication)
             return 1
         count = -(-size // chunk_bytes)
         if base or publish.first_index:
@@ -233,13 +233,13 @@ class Contents:
         index, kept = publish.inherited_chunks, publish.kept_bytes
         self.write()
         row = self._database.execute(_LENGTH, (base, index)).fetchone()
-        if row is None or kept > row[0] or kept % BLOCK_BYTES or index >= MAX_WITH_PARTS:
+        if row is None or kept > row[0] or kept % BLOCK_BYTES or index >= MAX_CHUNKS_WITH_EXTENTS:
             raise InvalidRequest("the base version has no such part of a chunk", publish.path)
         if len(publish.whole_digest) != DIGEST_BYTES:
             raise InvalidRequest("a malformed digest", publish.path)
-        parts = (base, first_part(index), part_position(index, kept))
-        if self._database.execute(_COUNT_PARTS, parts).fetchone()[0] >= MAX_PARTS:
-            raise InvalidRequest(f"a chunk has at most {MAX_PARTS} parts", publish.path)
+        parts = (base, first_extent(index), extent_position(index, kept))
+        if self._database.execute(_COUNT_PARTS, parts).fetchone()[0] >= MAX_EXTENTS:
+            raise InvalidRequest(f"a chunk has at most {MAX_EXTENTS} parts", publish.path)
 
     def check_changed(self, publish: wire.Publish) -> None:
         """What is changed is among what is inherited, and each chunk once."""
@@ -270,7 +270,7 @@ class Contents:
     def publish(
         self,
         publish: wire.Publish,
-        node: Stored,
+        node: NodeRow,
         *,
         asked: bool,
         base: bytes,
@@ -288,7 +288,7 @@ class Contents:
         new = self._continue(publish, base, changed) if first else []
         if digest := publish.data_digest:
             self._new_chunks.append((content_id, 0, b"", node.size, digest))
-            self.inline.add(content_id, Fresh(publish.data, digest, node.version))
+            self.inline.add(content_id, InlineData(publish.data, digest, node.version))
         elif first and publish.kept_bytes:
             self._add_part(publish, base, chunks[-1])
             self._add_chunks(content_id, first, chunks[:-1])
@@ -324,13 +324,13 @@ class Contents:
         if publish.inherited_chunks:
             self.write()
             end = publish.inherited_chunks
-            for places in ((0, end), (first_part(0), first_part(end))):
+            for places in ((0, end), (first_extent(0), first_extent(end))):
                 self._database.execute(_INHERIT, (content_id, base, *places))
             self.inline.share([(content_id, base, 0, end)])
         for one, chunk in zip(publish.changed, changed, strict=True):
             for places in (
                 (one.index, one.index + 1),
-                (first_part(one.index), first_part(one.index + 1)),
+                (first_extent(one.index), first_extent(one.index + 1)),
             ):
                 self._database.execute(_DROP_PLACES, (content_id, *places))
             self.inline.drop(content_id, one.index)
@@ -343,15 +343,15 @@ class Contents:
         content_id, index, kept = publish.content_id, publish.inherited_chunks, publish.kept_bytes
         self.write()
         self._database.execute(
-            _KEEP_WHOLE, (content_id, part_position(index, 0), base, index)
+            _KEEP_WHOLE, (content_id, extent_position(index, 0), base, index)
         )  # or else the parts that it is made of itself:
-        places = (first_part(index), part_position(index, kept))
+        places = (first_extent(index), extent_position(index, kept))
         self._database.execute(_INHERIT, (content_id, base, *places))
         self._unused.discard(added.id)
         length, digest = kept + added.length, publish.whole_digest
         self._new_chunks.append((content_id, index, b"", length, digest))
         self._new_chunks.append(
-            (content_id, part_position(index, kept), added.id, added.length, added.digest)
+            (content_id, extent_position(index, kept), added.id, added.length, added.digest)
         )
 
     def resize(self, content_id: bytes, replication: int) -> bool:
@@ -384,7 +384,7 @@ class Contents:
         :param released: as of :meth:`take_apart`.
         :returns: how many were changed.
         """
-        places = first_part(index), first_part(index + 1)
+        places = first_extent(index), first_extent(index + 1)
         count = 0
         for (content_id,) in self._database.execute(_WITH_PART, (part, *places)).fetchall():
             same = (content_id, index, chunk.length, chunk.digest)
@@ -442,7 +442,7 @@ class Contents:
             self._unused.discard(chunk.id)
             self._new_chunks.append((content_id, position, *chunk[:3]))
             for start, part in chunk.parts:
-                self._new_chunks.append((content_id, part_position(position, start), *part[:3]))
+                self._new_chunks.append((content_id, extent_position(position, start), *part[:3]))
 
     # Transactions
 

@@ -1,9 +1,9 @@
-"""What the command for copies does: a new file that shares the chunks of others.
+"""The copy command, which creates a file that shares the chunks of existing files.
 
-Nothing is read or written of what they hold, so a large file is copied, or many are joined, in one
-step. A file has one length of chunks, and only its last one may be shorter. So files can be joined
-where each but the last is made of full chunks of one length; what is behind an odd place its client
-has to write anew, and names the new chunks in the same command.
+No file data is read or written, so copying a large file or concatenating many takes one step. All
+chunks of a file but the last have the same length. Files can therefore be concatenated only if all
+but the last consist of full chunks of one length. The client must rewrite any data after a
+misaligned boundary, and list the new chunks in the same command.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ from collections.abc import Sequence
 from filegrid.errors import InvalidRequest, IsAFolder
 from filegrid.head.state import symlinks
 from filegrid.head.state.attributes import checked
-from filegrid.head.state.audit_log import MADE, REPLACED, History
+from filegrid.head.state.audit_log import MADE, REPLACED, AuditLog
 from filegrid.head.state.contents import Contents
-from filegrid.head.state.extents import MOVED
-from filegrid.head.state.files import Files
-from filegrid.head.state.nodes import Stored, check_free, check_version
-from filegrid.head.state.policies import Gain, Policies
+from filegrid.head.state.extents import SHIFTED_POSITION
+from filegrid.head.state.files import FileCommands
+from filegrid.head.state.nodes import NodeRow, check_free, check_version
+from filegrid.head.state.policies import Policies, UsageDelta
 from filegrid.head.state.rows import Row, write_rows
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.model import (
     BLOCK_BYTES,
     MAX_REPLICATION,
@@ -37,32 +37,34 @@ from filegrid.protocol.wire.values_pb2 import Attributes, CopyFile, Publish
 MAX_SOURCES = 10_000
 
 MAX_SHARED_CHUNKS = 100_000
-"""Each is a row, and all other changes wait for them: half a second for so many."""
+"""The most chunks that one copy can share. Inserting this many rows blocks all other changes for
+half a second.
+"""
 
 _SHARE = f"""WITH shared(new, source, more, count) AS (VALUES (ROWS))
-    INSERT INTO chunks SELECT new, {MOVED}, chunk_id, length, digest
+    INSERT INTO chunks SELECT new, {SHIFTED_POSITION}, chunk_id, length, digest
     FROM shared CROSS JOIN chunks ON content_id = source"""
 _DIGESTS = "SELECT digest FROM chunks WHERE content_id = ? AND position < ? ORDER BY position"
 
 
 class Copies:
-    """The method is a command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """The handler of the log command that copies and concatenates files."""
 
     def __init__(
         self,
         database: sqlite3.Connection,
-        tree: Tree,
+        tree: FolderTree,
         contents: Contents,
         policies: Policies,
-        files: Files,
-        history: History,
+        files: FileCommands,
+        history: AuditLog,
     ) -> None:
         self._database = database
         self._tree = tree
         self._contents = contents
         self._policies = policies
         self._files = files
-        self._history = history
+        self._audit_log = history
 
     def copy_file(self, change: CopyFile, entry: journal.Entry) -> journal.Outcome:
         names = split_path(change.target)
@@ -81,7 +83,7 @@ class Copies:
         replication = self._replication(change, parent, entry)
         attributes = _attributes(change, sources, path)
         size = sum(one.size or 0 for one in sources) + sum(one.length for one in chunks)
-        gain = Gain(parent, 0 if old else 1, size - (old.size or 0 if old else 0))
+        gain = UsageDelta(parent, 0 if old else 1, size - (old.size or 0 if old else 0))
         self._policies.check_room([gain, *self._files.freed_by(change.completes, names)])
 
         shared = self._share(change.content_id, sources)
@@ -89,7 +91,7 @@ class Copies:
             path=path,
             content_id=change.content_id,
             first_index=shared,
-            inherited_chunks=shared,  # which are there by now
+            inherited_chunks=shared,  # _share has already inserted them
             size=size,
             digest=self._digest(change.content_id, sources, chunks),
             chunk_bytes=chunk_bytes,
@@ -113,15 +115,15 @@ class Copies:
             base=b"",
             chunks=chunks,
         )
-        self._history.touched(entry, REPLACED if old else MADE, path, node)
+        self._audit_log.touched(entry, REPLACED if old else MADE, path, node)
         self._files.end_upload(change.completes, entry)
         wants_more = any(replication > (one.replication or 0) for one in sources)
         resized = [change.content_id] if wants_more else []
         return node.outcome(path, published=new, resized=resized)
 
-    def _sources(self, change: CopyFile) -> list[Stored]:
+    def _sources(self, change: CopyFile) -> list[NodeRow]:
         if not 0 < len(change.sources) <= MAX_SOURCES:
-            raise InvalidRequest(f"a file is made of 1 to {MAX_SOURCES} others", change.target)
+            raise InvalidRequest(f"a copy requires 1 to {MAX_SOURCES} source files", change.target)
         found = []
         for source in change.sources:
             names, node = symlinks.follow(self._tree.need, split_path(source.path))
@@ -132,20 +134,21 @@ class Copies:
         count = sum(node.chunk_count or 0 for node in found)
         if count > MAX_SHARED_CHUNKS:
             raise InvalidRequest(
-                f"it has {count} chunks, and {MAX_SHARED_CHUNKS} can be shared at once",
+                f"the sources have {count} chunks, but a copy can share at most "
+                f"{MAX_SHARED_CHUNKS}",
                 change.target,
-                advice="read it and write it anew",
+                advice="download the data and upload it again",
             )
         return found
 
     def _replication(self, change: CopyFile, parent: int, entry: journal.Entry) -> int:
         if change.replication > MAX_REPLICATION:
-            raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", change.target)
+            raise InvalidRequest(f"replication must be 1 to {MAX_REPLICATION}", change.target)
         policy = self._policies.effective(parent)
         return change.replication or policy.replication or entry.command.replication
 
-    def _share(self, content_id: bytes, sources: Sequence[Stored]) -> int:
-        """Name the chunks of all sources in a new content; returns how many they are."""
+    def _share(self, content_id: bytes, sources: Sequence[NodeRow]) -> int:
+        """Reference all chunks of the sources from a new content, and return their number."""
         self._contents.write()
         count = 0
         rows: list[Row] = []
@@ -158,7 +161,7 @@ class Copies:
         return count
 
     def _digest(
-        self, content_id: bytes, sources: Sequence[Stored], chunks: Sequence[Chunk]
+        self, content_id: bytes, sources: Sequence[NodeRow], chunks: Sequence[Chunk]
     ) -> bytes:
         if len(sources) == 1 and not chunks:
             return sources[0].digest or b""
@@ -166,17 +169,17 @@ class Copies:
         return digest_over([*(row[0] for row in shared), *(chunk.digest for chunk in chunks)])
 
 
-def _chunk_bytes(sources: Sequence[Stored], chunks: Sequence[Chunk], path: str) -> int:
-    """The length of all chunks of the new file but the last.
+def _chunk_bytes(sources: Sequence[NodeRow], chunks: Sequence[Chunk], path: str) -> int:
+    """Return the chunk size of the new file.
 
-    :raises InvalidRequest: where they are not of one length.
+    :raises InvalidRequest: if the chunks before the last differ in length.
     """
     pieces = [(one.size or 0, one.chunk_bytes or 0, one.chunk_count or 0) for one in sources]
     pieces = [one for one in pieces if one[0]]
     if not pieces and not chunks:
         return sources[0].chunk_bytes or 0
     if not pieces:
-        raise InvalidRequest("new chunks follow those of others", path)
+        raise InvalidRequest("new chunks must follow at least one non-empty source", path)
     pieces += [(chunk.length, chunk.length, 1) for chunk in chunks]
     size, chunk_bytes, count = pieces[0]
     if len(pieces) == 1:
@@ -191,20 +194,20 @@ def _chunk_bytes(sources: Sequence[Stored], chunks: Sequence[Chunk], path: str) 
         or chunk_bytes % BLOCK_BYTES
     ):
         raise InvalidRequest(
-            f"all chunks of a file but the last have one length, a multiple of {BLOCK_BYTES}", path
+            f"all chunks but the last must have the same length, a multiple of {BLOCK_BYTES}", path
         )
     return chunk_bytes
 
 
-def _attributes(change: CopyFile, sources: Sequence[Stored], path: str) -> bytes | None:
-    """What was said of the source goes along, but for type and metadata where those are said."""
+def _attributes(change: CopyFile, sources: Sequence[NodeRow], path: str) -> bytes | None:
+    """Return the attributes of a copy: those of its only source, overridden by the request's."""
     alone = sources[0].attributes if len(sources) == 1 and not change.chunks else None
-    said = Attributes.FromString(alone or b"")
-    said.ClearField("changed_ns")  # the copy is new
+    merged = Attributes.FromString(alone or b"")
+    merged.ClearField("changed_ns")  # the copy is new
     if change.HasField("attributes"):
         if change.attributes.link:
-            raise InvalidRequest("a link has no contents", path)
-        said.ClearField("content_type")
-        said.ClearField("metadata")
-        said.MergeFrom(change.attributes)
-    return checked(said, path) or None
+            raise InvalidRequest("a symbolic link cannot have contents", path)
+        merged.ClearField("content_type")
+        merged.ClearField("metadata")
+        merged.MergeFrom(change.attributes)
+    return checked(merged, path) or None

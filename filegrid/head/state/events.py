@@ -1,4 +1,4 @@
-"""The events that the log has noted, the last of them: `filegrid events`."""
+"""The event log: the recent cluster events that `filegrid events` lists."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from filegrid.protocol.wire.health_pb2 import Event
 
 MAX_EVENTS = 10_000
-"""Kept; some years of a quiet grid, and some MiB."""
+"""The number of events kept: a few MiB, and several years for a quiet grid."""
 
 MAX_ELECTIONS = 64
 
@@ -22,7 +22,7 @@ _LAST_OF = """SELECT event FROM events WHERE node = ? AND kind IN ({})
 
 
 def note(database: sqlite3.Connection, events: Iterable[Event]) -> int:
-    """Add them behind the last; returns how many they were."""
+    """Append events to the event log and return their number."""
     first: int = database.execute(_LAST_NUMBER).fetchone()[0] + 1
     rows = [
         (number, event.node, event.kind, event.SerializeToString(deterministic=True))
@@ -34,13 +34,13 @@ def note(database: sqlite3.Connection, events: Iterable[Event]) -> int:
 
 
 def last_events(database: sqlite3.Connection, limit: int) -> list[Event]:
-    """The oldest of them first."""
+    """Return the most recent events, oldest first."""
     rows = database.execute(_LIST, (limit,)).fetchall()
     return [Event.FromString(event) for (event,) in reversed(rows)]
 
 
 def elections(database: sqlite3.Connection) -> list[tuple[str, float]]:
-    """Who was elected, and when in seconds since 1970; the oldest of them first."""
+    """Return recent elections as (leader, Unix time), oldest first."""
     rows = database.execute(_LIST_OF, (Event.KIND_ELECTION, MAX_ELECTIONS)).fetchall()
     events = [Event.FromString(event) for (event,) in reversed(rows)]
     return [(event.node, event.at_ms / 1000) for event in events]
@@ -49,7 +49,7 @@ def elections(database: sqlite3.Connection) -> list[tuple[str, float]]:
 def last_event(
     database: sqlite3.Connection, node: str, kinds: Sequence[Event.Kind.ValueType]
 ) -> Event | None:
-    """The last of a node that is of one of these kinds."""
+    """Return a node's most recent event of one of these kinds."""
     marks = ",".join("?" * len(kinds))
     row = database.execute(_LAST_OF.format(marks), (node, *kinds)).fetchone()
     return None if row is None else Event.FromString(row[0])

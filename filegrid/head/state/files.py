@@ -1,4 +1,4 @@
-"""What the commands of the log do to files and folders."""
+"""The log commands that create, move, remove and restore files and folders."""
 
 from __future__ import annotations
 
@@ -23,46 +23,44 @@ from filegrid.head.state.audit_log import (
     REMOVED,
     REPLACED,
     RESTORED,
-    History,
+    AuditLog,
 )
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.extents import first_new
-from filegrid.head.state.grants import Rights
-from filegrid.head.state.nodes import Stored, check_free, check_version
-from filegrid.head.state.policies import POLICY_NAMES, Gain, Policies
+from filegrid.head.state.grants import Grants
+from filegrid.head.state.nodes import NodeRow, check_free, check_version
+from filegrid.head.state.policies import POLICY_NAMES, Policies, UsageDelta
 from filegrid.head.state.schema import MAX_INTEGER, ROOT, RegisterFile
 from filegrid.head.state.shares import Shares
 from filegrid.head.state.trash import Trash
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.levels import Level
 from filegrid.model import MAX_REPLICATION, Chunk, SessionId, join_path, split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.health_pb2 import Event
 
-_IS_MEANT = """SELECT EXISTS (SELECT 1 FROM policies WHERE folder = ?1)
+_IS_CONFIGURED = """SELECT EXISTS (SELECT 1 FROM policies WHERE folder = ?1)
     OR EXISTS (SELECT 1 FROM grants WHERE folder = ?1)
     OR EXISTS (SELECT 1 FROM shares WHERE folder = ?1)"""
 
-YIELDED_TOLD_MS = 3_600_000
-"""Between two times that events tell of the trash giving up before its time."""
+EARLY_PURGE_EVENT_INTERVAL_MS = 3_600_000
+"""The minimum interval between events that report an early purge of the trash."""
 
 
-class Files:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
-    all.
-    """
+class FileCommands:
+    """The handlers of the log commands that change files, folders and their policies."""
 
     def __init__(
         self,
         database: sqlite3.Connection,
         registers: RegisterFile,
-        tree: Tree,
+        tree: FolderTree,
         contents: Contents,
         policies: Policies,
         trash: Trash,
-        rights: Rights,
-        history: History,
+        rights: Grants,
+        history: AuditLog,
         shares: Shares,
     ) -> None:
         self._database = database
@@ -72,7 +70,7 @@ class Files:
         self._policies = policies
         self._trash = trash
         self._rights = rights
-        self._history = history
+        self._audit_log = history
         self._shares = shares
 
     def make_folder(self, change: wire.MakeFolder, entry: journal.Entry) -> journal.Outcome:
@@ -86,13 +84,13 @@ class Files:
                 break
             if not found.is_folder:
                 if depth == len(names) - 1:
-                    raise AlreadyExists("a file has this name", join_path(names))
+                    raise AlreadyExists("a file with this name already exists", join_path(names))
                 path = join_path(names[: depth + 1])
                 raise NotAFolder("this is a file, not a folder", path)
             at, existing, depth = found.id, found, depth + 1
         if depth == len(names):
             if not change.parents:
-                raise AlreadyExists("the folder exists already", join_path(names))
+                raise AlreadyExists("the folder already exists", join_path(names))
             assert existing is not None
             return existing.outcome(join_path(names))
         if not change.parents:
@@ -106,7 +104,9 @@ class Files:
             at = self._tree.add_folder(at, name.encode(), mtime_ms=wall_ms, version=version)
         last, path = names[-1].encode(), join_path(names)
         new = self._tree.add_folder(at, last, mtime_ms=wall_ms, version=version, attributes=own)
-        self._history.note(entry, MADE, path, version=version, is_folder=True, node=new, folder=at)
+        self._audit_log.note(
+            entry, MADE, path, version=version, is_folder=True, node=new, folder=at
+        )
         return self._tree.need(names).outcome(path)
 
     def publish(self, change: wire.Publish, entry: journal.Entry) -> journal.Outcome:
@@ -124,7 +124,7 @@ class Files:
         replication, asked = self._replication_of(change, parent, old, entry)
         count = self._contents.check_whole(change, replication, base, chunks)
         attributes = of_version(change, old)
-        gain = Gain(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
+        gain = UsageDelta(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
         self._policies.check_room([gain, *self.freed_by(change.completes, names)])
 
         if old is not None:
@@ -147,7 +147,7 @@ class Files:
             chunks=chunks,
             changed=changed,
         )
-        self._history.touched(entry, _kind_of(change, old), path, node)
+        self._audit_log.touched(entry, _kind_of(change, old), path, node)
         self.end_upload(change.completes, entry)
         outcome = node.outcome(path)
         if new:
@@ -156,7 +156,7 @@ class Files:
             outcome.wants_more = True
         return outcome
 
-    def freed_by(self, upload: str, target: Sequence[str]) -> list[Gain]:
+    def freed_by(self, upload: str, target: Sequence[str]) -> list[UsageDelta]:
         """Return the quota that completing a multipart upload releases.
 
         :param upload: the upload's folder; empty if the change completes none.
@@ -170,7 +170,7 @@ class Files:
         if not folder.is_folder or not multipart.is_upload(names) or target[: len(names)] == names:
             raise InvalidRequest("this is not a multipart upload of the target", upload)
         files, size = self._tree.weight(folder)
-        return [Gain(folder.parent, -files, -size)]
+        return [UsageDelta(folder.parent, -files, -size)]
 
     def end_upload(self, upload: str, entry: journal.Entry) -> None:
         """Remove a folder that :meth:`freed_by` has accepted, bypassing the trash."""
@@ -180,8 +180,8 @@ class Files:
     def _new_chunks(
         self, change: wire.Publish, session: SessionId
     ) -> tuple[list[Chunk], list[Chunk]]:
-        """Those behind what is inherited, and those in the place of some of that."""
-        if change.data_digest:  # to look at the contents would copy them
+        """Validate and return the appended chunks, and those that replace inherited chunks."""
+        if change.data_digest:  # inline data; testing `data` itself would copy it
             return [], []
         if not change.kept_bytes and not change.changed:
             return self._contents.new_chunks(change.chunks, session), []
@@ -192,9 +192,9 @@ class Files:
         return chunks[:added], chunks[added:]
 
     def _replication_of(
-        self, change: wire.Publish, parent: int, old: Stored | None, entry: journal.Entry
+        self, change: wire.Publish, parent: int, old: NodeRow | None, entry: journal.Entry
     ) -> tuple[int, bool]:
-        """What a new version gets, and whether its writer, or that of its base, asked for it."""
+        """Return a new version's replication, and whether it or its base set that explicitly."""
         if change.replication:
             return change.replication, True
         if change.base_version and old is not None and self._contents.asked(old.content_id):
@@ -202,8 +202,8 @@ class Files:
         policy = self._policies.effective(parent)
         return policy.replication or entry.command.replication, False
 
-    def _check_base(self, change: wire.Publish, old: Stored | None, path: str) -> bytes:
-        """What is there may be replaced (R11); returns the content that chunks are inherited of."""
+    def _check_base(self, change: wire.Publish, old: NodeRow | None, path: str) -> bytes:
+        """Check that `old` may be replaced (R11); return the content id to inherit chunks from."""
         version = change.base_version or change.if_version
         check_free(old, path, replace=change.replace, version=version)
         check_version(old, change.if_version, path)
@@ -211,9 +211,9 @@ class Files:
         if not change.inherited_chunks and not change.kept_bytes:
             return b""
         if not change.base_version or old is None:
-            raise InvalidRequest("chunks are inherited of a base version only", path)
+            raise InvalidRequest("cannot inherit chunks without a base version", path)
         if change.inherited_chunks > (old.chunk_count or 0):
-            raise InvalidRequest("the base version has fewer chunks", path)
+            raise InvalidRequest("cannot inherit more chunks than the base version has", path)
         base = old.content_id or b""
         if change.kept_bytes:
             self._contents.check_kept(change, base)
@@ -226,7 +226,7 @@ class Files:
         check_version(node, change.base_version, path)
         attributes = changed(change, node)
         node = self._tree.set_attributes(node, attributes, version=entry.index)
-        self._history.touched(entry, ATTRIBUTES, path, node)
+        self._audit_log.touched(entry, ATTRIBUTES, path, node)
         return node.outcome(path)
 
     def rename(self, change: wire.Rename, entry: journal.Entry) -> journal.Outcome:
@@ -242,12 +242,12 @@ class Files:
         check_version(target, change.if_target_version, path)
         parent = self._tree.find_folder(target_names[:-1])
         files, size = self._tree.weight(source)
-        gains = [Gain(parent, files, size), Gain(source.parent, -files, -size)]
+        gains = [UsageDelta(parent, files, size), UsageDelta(source.parent, -files, -size)]
         if target is not None:
             may_replace = change.replace or bool(change.if_target_version)
             self._check_replaceable(source, target, path, replace=may_replace)
             if not target.is_folder:
-                gains.append(Gain(parent, -1, -(target.size or 0)))
+                gains.append(UsageDelta(parent, -1, -(target.size or 0)))
         self._policies.check_room(gains)
         before = self._policies.effective(source.parent)
         if target is not None:
@@ -260,7 +260,7 @@ class Files:
         self._tree.move(source, parent, target_names[-1].encode())
         if not source.is_folder:
             self._shares.moved(source, parent, target_names[-1].encode())
-        self._history.touched(
+        self._audit_log.touched(
             entry,
             MOVED,
             path,
@@ -275,10 +275,10 @@ class Files:
         return source.outcome(path, resized=resized)
 
     def _check_replaceable(
-        self, source: Stored, target: Stored, path: str, *, replace: bool
+        self, source: NodeRow, target: NodeRow, path: str, *, replace: bool
     ) -> None:
         if not replace:
-            raise AlreadyExists("it exists already", path, advice=TO_REPLACE)
+            raise AlreadyExists("the target already exists", path, advice=TO_REPLACE)
         if target.is_folder and not source.is_folder:
             raise IsAFolder("a file cannot replace a folder", path)
         if source.is_folder and not target.is_folder:
@@ -296,17 +296,17 @@ class Files:
         if node.is_folder and not change.recursive and not self._tree.is_empty(node.id):
             raise FolderNotEmpty("the folder is not empty", path, advice="remove it recursively")
         if change.if_no_file and self._tree.weight(node)[0]:
-            raise FolderNotEmpty("there are files in the folder", path)
-        if change.if_plain and self._database.execute(_IS_MEANT, (node.id,)).fetchone()[0]:
-            raise InvalidRequest("a policy, a grant or a link is for this folder", path)
+            raise FolderNotEmpty("the folder contains files", path)
+        if change.if_plain and self._database.execute(_IS_CONFIGURED, (node.id,)).fetchone()[0]:
+            raise InvalidRequest("the folder has a policy, a grant or a share link", path)
         self.throw_away(node, path, entry, now=change.now)
-        self._history.touched(entry, REMOVED, path, node)
+        self._audit_log.touched(entry, REMOVED, path, node)
         return journal.Outcome(count=1)
 
     def throw_away(
-        self, node: Stored, path: str, entry: journal.Entry, *, now: bool = False
+        self, node: NodeRow, path: str, entry: journal.Entry, *, now: bool = False
     ) -> None:
-        """Into the trash, for as long as the folder's policy says; with `now` for no time."""
+        """Move a node to the trash for the folder's retention time, or for no time if `now`."""
         command = entry.command
         policy = self._policies.effective(node.id if node.is_folder else node.parent)
         stay_ms = command.trash_ms
@@ -322,51 +322,55 @@ class Files:
         if not names:
             raise InvalidRequest("the root cannot be restored", "/")
         if self._tree.find(names) is not None:
-            raise AlreadyExists("it exists already", join_path(names), advice="name another path")
+            raise AlreadyExists(
+                "the restore target already exists",
+                join_path(names),
+                advice="restore to another path",
+            )
         parent = self._tree.find_folder(names[:-1])
-        self._policies.check_room([Gain(parent, *self._tree.weight(node))])
+        self._policies.check_room([UsageDelta(parent, *self._tree.weight(node))])
         self._trash.take_out(node, parent, names[-1].encode())
         path = join_path(names)
-        self._history.touched(entry, RESTORED, path, node, parent)
-        # It was not in the trash that it got its replication, and no folder there says anything.
+        self._audit_log.touched(entry, RESTORED, path, node, parent)
+        # The policy that determined the node's replication is unknown: the trash has none.
         resized = self._policies.moved(node, None, parent, entry.command.replication)
         if resized:
             node = self._tree.need(names)
         return node.outcome(path, resized=resized)
 
     def empty_trash(self, change: wire.EmptyTrash, entry: journal.Entry) -> journal.Outcome:
-        return journal.Outcome(count=self._trash.hurry(change.trash_ids))
+        return journal.Outcome(count=self._trash.expire(change.trash_ids))
 
     def purge_trash(self, change: journal.PurgeTrash, entry: journal.Entry) -> journal.Outcome:
-        if change.early and (path := self._trash.hurry_oldest()):
-            self._tell_yielded(path, entry)
+        if change.early and (path := self._trash.expire_oldest()):
+            self._report_early_purge(path, entry)
         count, released, less_wanted = self._trash.purge(change.limit)
         return journal.Outcome(count=count, released=released, less_wanted=less_wanted)
 
-    def _tell_yielded(self, path: str, entry: journal.Entry) -> None:
-        """Nobody loses unawares what could still be restored; but there may be many."""
+    def _report_early_purge(self, path: str, entry: journal.Entry) -> None:
+        """Record a rate-limited event to warn that restorable trash was purged early."""
         at_ms = entry.command.wall_ms
         last = events.last_event(self._database, "", [Event.KIND_TRASH_YIELDED])
-        if last is None or not 0 <= at_ms - last.at_ms < YIELDED_TOLD_MS:
+        if last is None or not 0 <= at_ms - last.at_ms < EARLY_PURGE_EVENT_INTERVAL_MS:
             text = f"{path}, and perhaps more"
-            told = Event(kind=Event.KIND_TRASH_YIELDED, text=text, at_ms=at_ms)
-            events.note(self._database, [told])
+            event = Event(kind=Event.KIND_TRASH_YIELDED, text=text, at_ms=at_ms)
+            events.note(self._database, [event])
 
     def set_policy(self, change: wire.SetPolicy, entry: journal.Entry) -> journal.Outcome:
         names = split_path(change.path)
         node = self._tree.need(names)
         if not node.is_folder:
-            raise NotAFolder("policies are of folders", join_path(names))
+            raise NotAFolder("policies can only be set on folders", join_path(names))
         if change.HasField("replication") and not 1 <= change.replication <= MAX_REPLICATION:
-            raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", join_path(names))
+            raise InvalidRequest(f"replication must be 1 to {MAX_REPLICATION}", join_path(names))
         if change.HasField("spread") and change.spread not in wire.Spread.values():
-            raise InvalidRequest("a spread that this release does not know", str(change.spread))
+            raise InvalidRequest("this release does not support that spread", str(change.spread))
         numbers = (change.trash_seconds, change.quota_bytes, change.quota_files)
         if max(numbers) > MAX_INTEGER:
-            raise InvalidRequest(f"numbers end at {MAX_INTEGER}", join_path(names))
+            raise InvalidRequest(f"policy values must not exceed {MAX_INTEGER}", join_path(names))
         unknown = [name for name in change.unset if name not in POLICY_NAMES]
         if unknown:
-            raise InvalidRequest("folders say nothing of this", unknown[0])
+            raise InvalidRequest("unknown policy setting", unknown[0])
         self._policies.change(node.id, change)
         return journal.Outcome(count=1)
 
@@ -377,10 +381,10 @@ class Files:
         return journal.Outcome(count=count, resized=resized)
 
 
-def _kind_of(change: wire.Publish, old: Stored | None) -> str:
-    """What a version is to the one before."""
+def _kind_of(change: wire.Publish, old: NodeRow | None) -> str:
+    """Return the audit kind of a new version: created, appended or replaced."""
     if old is None:
         return MADE
-    goes_on = change.continues or change.inherited_chunks or change.kept_bytes
+    extends = change.continues or change.inherited_chunks or change.kept_bytes
     is_longer = change.size >= (old.size or 0) and not change.changed
-    return APPENDED if goes_on and is_longer else REPLACED
+    return APPENDED if extends and is_longer else REPLACED

@@ -1,20 +1,20 @@
-"""Who may do what: grants, each of one :class:`~filegrid.model.Right` to one name at one folder.
+"""Access control: a grant gives one name one :class:`~filegrid.model.Right` on one folder.
 
-A grant holds for its folder and all below it, and grants only add up: what somebody may do is the
-most that was granted to his name, or to everybody, at a folder or above it. Grants hang on the
-folder's id, and move with it. Operators may do everything everywhere.
+A grant applies to its folder and everything below it. Grants are additive: a caller has the highest
+permission granted to its name, or to everybody, on a folder or any ancestor. Grants are keyed by
+folder id, so they move with the folder. Operators have full access everywhere.
 
-A grid without grants is open: everybody may do everything, and nothing is looked up. Nobody but an
-operator opens a grid: where the last grant goes in another way, one to `NOBODY` takes its place.
+A grid without grants is open: every client has full access, and no permissions are looked up. Only
+an operator can reopen a grid. If the last grant disappears in any other way, a placeholder grant to
+`NOBODY` replaces it.
 
-To ask whether somebody may do something:
+To check a permission:
 
-- where commands of the log are applied, say in :mod:`filegrid.head.state.required_permissions` what
-  yours needs; it is refused to all but operators until then;
-- where a head answers a request, use the caller's
-  :class:`filegrid.head.state.authorized_view.Sight`, which shows no more than he may see, or its
-  ``may``;
-- to know only whether there are any grants, ask :attr:`filegrid.head.state.view.View.is_open`.
+- For a log command, declare its requirement in :mod:`.required_permissions`. Until then only
+  operators may run it.
+- For a read request, use the caller's :class:`.AuthorizedView`, which filters its results, or that
+  view's ``may``.
+- To test only whether any grants exist, use the namespace's ``is_open``.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from filegrid.errors import InvalidRequest, NoSuchPath, NotAFolder, NotPermitted
 from filegrid.head.state import tickets
 from filegrid.head.state.nodes import names_to
 from filegrid.head.state.schema import ROOT, TRASH
-from filegrid.head.state.tree import MAX_FOLDERS, Tree
+from filegrid.head.state.tree import MAX_FOLDERS, FolderTree
 from filegrid.model import Right, join_path, split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
@@ -36,12 +36,12 @@ from filegrid.protocol.wire import values_pb2 as wire
 EVERYBODY = "*"
 
 NOBODY = "@nobody"
-"""No certificate and no key has this name: a grant to it only keeps the grid from being open."""
+"""A name that no certificate or key can have. A grant to it only keeps the grid closed."""
 
 MAX_WHO_BYTES = 255
 
 MAX_GRANTS = 1000
-"""To one name: all are looked at when it lists a folder that leads to them."""
+"""The most grants per name. Listing an ancestor folder scans all of them."""
 
 _ANY = "SELECT EXISTS (SELECT 1 FROM grants)"
 _LIST = """SELECT folder, who, level FROM grants WHERE (folder, who) > (?, ?)
@@ -52,7 +52,7 @@ _COUNT_OTHERS = "SELECT count(*) FROM grants WHERE who = ? AND folder <> ?"
 _SET = "INSERT OR REPLACE INTO grants VALUES (?, ?, ?)"
 _UNSET = "DELETE FROM grants WHERE folder = ? AND who = ?"
 
-# From a node up to the root. What is in the trash is where it was thrown from.
+# The path from a node up to the root. A trashed node counts as being in its original folder.
 UPWARDS = f"""WITH RECURSIVE way(at) AS (VALUES (?) UNION SELECT
     CASE parent WHEN {TRASH} THEN (SELECT folder FROM thrown_from WHERE node = id) ELSE parent END
     FROM way JOIN nodes ON id = at)"""
@@ -66,7 +66,7 @@ _WAYS = f"""WITH RECURSIVE way(at) AS (
 
 
 class Grant(NamedTuple):
-    """As it is listed."""
+    """A grant with the path of its folder, as listed."""
 
     folder: int
     who: str
@@ -79,7 +79,7 @@ class Grant(NamedTuple):
 
 
 def is_open(database: sqlite3.Connection) -> bool:
-    """Whether nothing is granted, and so everybody may do everything."""
+    """Return whether the grid has no grants, so that every client has full access."""
     return not database.execute(_ANY).fetchone()[0]
 
 
@@ -89,8 +89,10 @@ def count(database: sqlite3.Connection) -> int:
 
 
 def right_at(database: sqlite3.Connection, asker: journal.Asker, node: int) -> Right:
-    """The most that somebody may do with a node, in the trash or not; for those who only read, or
-    have written everything."""
+    """Return the caller's highest permission on a node, which may be in the trash.
+
+    This reads the tables directly, so any buffered changes must have been written.
+    """
     if asker.is_operator or is_open(database):
         return Right.MANAGE
     return Right(database.execute(_RIGHT, (node, asker.name)).fetchone()[0])
@@ -99,8 +101,7 @@ def right_at(database: sqlite3.Connection, asker: journal.Asker, node: int) -> R
 def list_grants(
     database: sqlite3.Connection, after: tuple[int, str], limit: int
 ) -> tuple[list[Grant], tuple[int, str] | None]:
-    """The next, but for those of folders in the trash; and after which one others may follow, or
-    None."""
+    """Return a page of grants, omitting trashed folders, and the next cursor or None."""
     rows = database.execute(_LIST, (*after, limit)).fetchall()
     found = [
         Grant(folder, who, Right(level), names)
@@ -110,9 +111,12 @@ def list_grants(
     return found, (rows[-1][0], rows[-1][1]) if len(rows) == limit else None
 
 
-def ways(database: sqlite3.Connection, name: str) -> dict[int, dict[int, list[int]]]:
-    """The folders above those that a name may read, each with the folders in it that lead there;
-    and where they lead."""
+def readable_routes(database: sqlite3.Connection, name: str) -> dict[int, dict[int, list[int]]]:
+    """Return the routes from the root to the folders that a name may read.
+
+    The result maps each ancestor to its subfolders on such a route, and each of those to the
+    granted folders that it leads to.
+    """
     rows = database.execute(_WAYS, (name,)).fetchall()
     parents = {node: parent for node, parent, _ in rows}
     granted = {node for node, _, is_granted in rows if is_granted}
@@ -127,43 +131,45 @@ def ways(database: sqlite3.Connection, name: str) -> dict[int, dict[int, list[in
     return found
 
 
-def leading(database: sqlite3.Connection, name: str) -> frozenset[int]:
-    """All folders in which, or below which, something is granted to a name; in the trash, too."""
+def granted_ancestors(database: sqlite3.Connection, name: str) -> frozenset[int]:
+    """Return the folders granted to a name and all their ancestors, including trashed ones."""
     return frozenset(node for node, _, _ in database.execute(_WAYS, (name,)))
 
 
 def keep_closed(database: sqlite3.Connection) -> None:
-    """Grants have gone, and no operator has said so: the grid does not open by that."""
+    """Add the placeholder grant if no grants remain, so that the grid does not become open."""
     if is_open(database):
         database.execute(_SET, (ROOT, NOBODY, Right.READ))
 
 
-def refusal(
+def permission_denied(
     asker: journal.Asker, right: Right, path: str, managers: Iterable[str] = ()
 ) -> NotPermitted:
-    """It is the same whether the path exists or not.
+    """Return a permission error that does not reveal whether the path exists.
 
-    :param managers: who else than operators can grant it, as far as the asker may know.
+    :param managers: the non-operators who can grant the permission, if the caller may know them.
     """
     granting = ", ".join([*managers, "an operator"])
     return NotPermitted(
-        f"{asker.name} needs the right '{right}' here", path, advice=f"ask {granting} to grant it"
+        f"permission denied: {asker.name} needs the '{right}' permission",
+        path,
+        advice=f"ask {granting} to grant it",
     )
 
 
-class Rights:
-    """Grants for those who change the tree; :meth:`set_grant` is a command of the log."""
+class Grants:
+    """The state machine's cache of grants, and the handler of the command that sets them."""
 
-    def __init__(self, database: sqlite3.Connection, tree: Tree) -> None:
+    def __init__(self, database: sqlite3.Connection, tree: FolderTree) -> None:
         self._database = database
         self._tree = tree
-        # Asked with every change, and so kept over transactions. While a change takes folders away
-        # this is as it was before: with that goes the question whether grants have gone, too.
+        # Cached across transactions, because every change reads it. While a change removes folders
+        # it keeps its old value, which shows whether grants may have been removed too.
         self.is_open = is_open(database)
         self._granted: dict[int, dict[str, Right]] = {}
 
     def at(self, asker: journal.Asker, folder: int) -> Right:
-        """The most that somebody may do in a folder."""
+        """Return the caller's highest permission in a folder."""
         if asker.is_operator or self.is_open:
             return Right.MANAGE
         names = (asker.name, EVERYBODY)
@@ -174,13 +180,13 @@ class Rights:
         )
 
     def need(self, asker: journal.Asker, right: Right, folder: int, path: str) -> None:
-        """:raises NotPermitted: where somebody may not do this in a folder.
+        """Raise NotPermitted unless the caller has a permission in a folder.
 
-        :param path: what the error is about.
+        :param path: the path to name in the error.
         """
         has = self.at(asker, folder)
         if has < right:
-            raise refusal(asker, right, path, self._managers(folder) if has else ())
+            raise permission_denied(asker, right, path, self._managers(folder) if has else ())
 
     def _managers(self, folder: int) -> list[str]:
         way = [self._granted_at(one) for one in self._tree.upwards(folder)]
@@ -194,15 +200,15 @@ class Rights:
             self._granted[folder] = {who: Right(level) for who, level in rows}
         return self._granted[folder]
 
-    # Changing
+    # Updates
 
     def set_grant(self, change: wire.SetGrant, entry: journal.Entry) -> journal.Outcome:
         names = split_path(change.path)
         node, path = self._tree.need(names), join_path(names)
         if not node.is_folder:
-            raise NotAFolder("rights are granted for folders", path)
+            raise NotAFolder("permissions can only be granted on folders", path)
         if change.right not in wire.Right.values():
-            raise InvalidRequest("a right that this release does not know", str(change.right))
+            raise InvalidRequest("this release does not support that permission", str(change.right))
         asker = entry.command.asked_by
         if change.right == wire.RIGHT_NONE:
             self._unset(node.id, change.who, path)
@@ -213,9 +219,9 @@ class Rights:
         others = self._database.execute(_COUNT_OTHERS, (change.who, node.id)).fetchone()[0]
         if others >= MAX_GRANTS:
             raise InvalidRequest(
-                f"one name has at most {MAX_GRANTS} grants",
+                f"a name can have at most {MAX_GRANTS} grants",
                 change.who,
-                advice="grant it something at a folder above",
+                advice="use one grant on a common parent folder instead",
             )
         self._database.execute(_SET, (node.id, change.who, change.right))
         self.forget()
@@ -224,20 +230,20 @@ class Rights:
     def _unset(self, folder: int, who: str, path: str) -> None:
         if not self._database.execute(_UNSET, (folder, who)).rowcount:
             raise NoSuchPath(
-                f"nothing is granted to {who} at this folder",
+                f"{who} has no grant on this folder",
                 path,
                 advice="see 'filegrid grant ls'",
             )
-        tickets.end_all(self._database)  # others get new ones
+        tickets.invalidate_all(self._database)  # clients that still have access get new tickets
         self.forget()
 
     def keep_closed(self) -> None:
-        """Some may have gone with their folders, or by somebody who is no operator."""
+        """Keep the grid closed after a folder's deletion or a non-operator removed grants."""
         keep_closed(self._database)
         self.forget()
 
     def forget(self) -> None:
-        """Look anew at what may not be so any more."""
+        """Discard the cached grants."""
         self.is_open = is_open(self._database)
         self._granted.clear()
 
@@ -245,5 +251,6 @@ class Rights:
 def _check_who(who: str) -> None:
     if not who or len(who.encode()) > MAX_WHO_BYTES or not who.isprintable():
         raise InvalidRequest(
-            f"a name has 1 to {MAX_WHO_BYTES} bytes, all of them printable", repr(who)
+            f"a grantee's name must be 1 to {MAX_WHO_BYTES} bytes of printable characters",
+            repr(who),
         )

@@ -1,13 +1,14 @@
-"""Short contents that live with their names, until they are on chunk servers.
+"""Inline data: the contents of small files, held by the heads until they are flushed.
 
-They come in the same command as the publication, and so are on the disks of a majority of the heads
-when it is answered. The chunk of such a file has a row like any other, with its length and digest,
-but no id and no parts. The leader has the bytes stored in the background, and settles them: the row
-gets the id of the stored chunk.
+Inline data travels in the command that publishes the file, so it is on the disks of a majority of
+heads when the write is acknowledged. The file's chunk has an ordinary row with a length and digest,
+but no id and no extents. In the background the leader flushes the data to chunk servers, and the
+row then gets the id of the stored chunk.
 
-That takes seconds, and the log has the bytes as long. So they are kept in memory, and get into the
-database only where the log is about to be cut, or somebody copies the database. Whoever opens a
-database that lacks some finds them in the log (:mod:`filegrid.head.inline.replay`).
+Flushing takes seconds, and the log holds the data meanwhile. Unflushed data therefore stays in
+memory, and is written to the database only before the log is truncated or the database is copied.
+On startup, data missing from the database is replayed from the log
+(:mod:`filegrid.head.inline.replay`).
 """
 
 from __future__ import annotations
@@ -18,31 +19,31 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from filegrid.errors import InvalidRequest, NotInline
-from filegrid.head.state.extents import first_part
+from filegrid.head.state.extents import first_extent
 from filegrid.head.state.rows import Row, read_rows, write_rows
 from filegrid.head.state.schema import RegisterFile
 from filegrid.model import MAX_INLINE_BYTES, Chunk
 from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.journal_pb2 import Entry
 
-Place = tuple[bytes, int]
-"""A content, and which of its chunks."""
+ChunkKey = tuple[bytes, int]
+"""A content id and the index of one of its chunks."""
 
 
-class Fresh(NamedTuple):
-    """Contents without the message that they came in, which takes twice their memory."""
+class InlineData(NamedTuple):
+    """A file's inline data, detached from its protobuf message, which uses twice the memory."""
 
     data: bytes
     digest: bytes
-    came_at: int
-    """The index of their entry in the log."""
+    log_index: int
+    """The index of the log entry that carried the data."""
 
 
-class Readable(ChainMap[bytes, Fresh]):
-    """For the thread that reads while another applies, and empties one of the two."""
+class InlineLookup(ChainMap[bytes, InlineData]):
+    """A view of in-memory inline data that one thread can read while another applies entries."""
 
     def get(self, key: bytes, default: Any = None) -> Any:
-        """Looks once into each; the usual one looks again for what it has found."""
+        """Look up a key once in each map. ChainMap.get looks twice, which would race."""
         fresh, taken = self.maps
         return fresh.get(key) or taken.get(key, default)
 
@@ -59,15 +60,15 @@ _WRITTEN = """SELECT content_id, position FROM inline
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""  # without SELECT: a scan
 _CHUNKS = """SELECT content_id, position, length, digest FROM chunks
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
-_SETTLE = "INSERT OR REPLACE INTO chunks VALUES (ROWS)"
-_DROP_SETTLED = """DELETE FROM inline
+_SET_FLUSHED = "INSERT OR REPLACE INTO chunks VALUES (ROWS)"
+_DROP_FLUSHED = """DELETE FROM inline
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
 _COUNT = "SELECT count(*), ifnull(sum(length(data)), 0) FROM inline"
-_LACKING = """SELECT content_id, length, digest FROM chunks
+_MISSING = """SELECT content_id, length, digest FROM chunks
     WHERE content_id IN (ROWS) AND position = 0 AND chunk_id = x''
     AND NOT EXISTS (SELECT 1 FROM inline WHERE inline.content_id = chunks.content_id)"""
 
-_STAND_IN = """INSERT INTO inline SELECT content_id, 0, x'' FROM chunks AS one
+_ADD_PLACEHOLDERS = """INSERT INTO inline SELECT content_id, 0, x'' FROM chunks AS one
     WHERE chunk_id = x'' AND position = 0
     AND NOT EXISTS (SELECT 1 FROM inline WHERE inline.content_id = one.content_id)
     AND NOT EXISTS (SELECT 1 FROM chunks
@@ -76,40 +77,41 @@ _LOST = "SELECT content_id, position FROM inline WHERE data = x''"
 _DROP_LOST = "DELETE FROM inline WHERE data = x''"
 _NAME_LOST = """UPDATE chunks SET chunk_id = content_id
     WHERE (content_id, position) IN (SELECT * FROM (VALUES (ROWS)))"""
-"""Both kinds of ids come from the same numbers, and each number is used once. No content has two
-chunks that are so short."""
+"""The statement that gives a lost chunk its content's id. That id is unique, because chunk and
+content ids come from one counter and a content has at most one such chunk.
+"""
 
 
-class Inline:
-    """Changes of them, in the transaction of the caller.
+class InlineStore:
+    """The store of unflushed inline data, modified within the caller's transaction.
 
-    :ivar fresh: what is not in the database, by content. Each has one chunk.
+    :ivar in_memory: the data that is not in the database, by content id. Each has one chunk.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
         self._registers = registers
-        self.fresh: dict[bytes, Fresh] = {}
-        self._added: list[bytes] = []  # in this transaction, as what was taken out of `fresh`
-        self._taken: dict[bytes, Fresh] = {}
-        self.readable = Readable(self.fresh, self._taken)
-        """For who sees the database as it was before this transaction."""
+        self.fresh: dict[bytes, InlineData] = {}
+        self._added: list[bytes] = []  # added in this transaction; `_taken` holds the removed
+        self._taken: dict[bytes, InlineData] = {}
+        self.readable = InlineLookup(self.fresh, self._taken)
+        """The data for readers that see the database as it was before this transaction."""
 
     @property
     def _has_written(self) -> bool:
-        """Whether some are in the database."""
+        """Whether the database holds any inline data."""
         return self._registers.now.inline_contents > len(self.fresh)
 
-    def add(self, content_id: bytes, came: Fresh) -> None:
-        self.fresh[content_id] = came
+    def add(self, content_id: bytes, carried: InlineData) -> None:
+        self.fresh[content_id] = carried
         self._added.append(content_id)
-        self._count(1, len(came.data))
+        self._count(1, len(carried.data))
 
     def share(self, shared: Sequence[Row]) -> None:
-        """Copy what contents have here to a new one.
+        """Copy the inline data of existing contents to a new content.
 
-        :param shared: the new one, a source, after how many chunks of the new one it goes, and how
-            many of its first chunks do.
+        :param shared: rows of (new content, source content, chunk offset in the new content, number
+            of leading source chunks to copy).
         """
         if self._registers.now.inline_contents:
             self.write([source for _, source, _, count in shared if count])
@@ -118,7 +120,7 @@ class Inline:
             write_rows(self._database, _SHARE, shared)
 
     def drop(self, content_id: bytes, position: int) -> bool:
-        """Whether it was here."""
+        """Delete a chunk's inline data, and return whether it had any."""
         if position == 0 and content_id in self.fresh:
             self._count(-1, -len(self._take(content_id).data))
             return True
@@ -130,33 +132,33 @@ class Inline:
             self._count(-1, -length)
         return bool(found)
 
-    def settle(self, stored: Mapping[Place, Chunk]) -> list[Place]:
-        """Put stored chunks in the places of contents that are here.
+    def settle(self, stored: Mapping[ChunkKey, Chunk]) -> list[ChunkKey]:
+        """Replace inline data with the chunks that were flushed to chunk servers.
 
-        :returns: where that was so, and the stored one had the same bytes.
+        :returns: the keys that were still inline and whose length and digest matched.
         """
         fresh = {place for place in stored if place[1] == 0 and place[0] in self.fresh}
         others = [place for place in stored if place not in fresh] if self._has_written else []
         here = fresh.union(read_rows(self._database, _WRITTEN, others))
         chunks = set(read_rows(self._database, _CHUNKS, [one for one in stored if one in here]))
-        settled = [one for one, new in stored.items() if (*one, new.length, new.digest) in chunks]
-        write_rows(self._database, _SETTLE, [(*one, *stored[one][:3]) for one in settled])
-        for place in settled:
+        flushed = [one for one, new in stored.items() if (*one, new.length, new.digest) in chunks]
+        write_rows(self._database, _SET_FLUSHED, [(*one, *stored[one][:3]) for one in flushed])
+        for place in flushed:
             if place in fresh:
                 self._take(place[0])
-        write_rows(self._database, _DROP_SETTLED, [one for one in settled if one not in fresh])
-        self._count(-len(settled), -sum(stored[place].length for place in settled))
-        return settled
+        write_rows(self._database, _DROP_FLUSHED, [one for one in flushed if one not in fresh])
+        self._count(-len(flushed), -sum(stored[place].length for place in flushed))
+        return flushed
 
     def write(self, content_ids: Iterable[bytes] | None = None) -> None:
-        """Have these in the database, or all."""
+        """Move the inline data of these contents, or of all, from memory to the database."""
         wanted = self.fresh if content_ids is None else self.fresh.keys() & content_ids
         rows = [(one, 0, self._take(one).data) for one in sorted(wanted)]
         write_rows(self._database, _ADD, rows)
 
-    def _take(self, content_id: bytes) -> Fresh:
+    def _take(self, content_id: bytes) -> InlineData:
         taken = self._taken[content_id] = self.fresh[content_id]
-        del self.fresh[content_id]  # only now: it is always in one of the two
+        del self.fresh[content_id]  # delete last, so that readers always find it
         return taken
 
     def _count(self, contents: int, size: int) -> None:
@@ -164,44 +166,45 @@ class Inline:
         now.inline_contents += contents
         now.inline_bytes += size
 
-    # What only the log has, after a start
+    # Replay from the log after a restart
 
-    def count_lacking(self) -> int:
-        """How many are neither in the database nor in memory."""
+    def count_missing(self) -> int:
+        """Return the number of inline chunks that are neither in the database nor in memory."""
         written, _ = self._database.execute(_COUNT).fetchone()
         return int(self._registers.now.inline_contents - written - len(self.fresh))
 
     def recall(self, entries: Iterable[Entry]) -> int:
-        """Take those that are lacking from the entries with which they came.
+        """Restore missing inline data from the log entries that carried it.
 
-        :returns: how many these were.
+        :returns: the number of contents restored.
         """
-        came = [(one.command.publish, one.index) for one in entries]
-        # Whoever got no answer has sent the same again.
-        came = [(one, index) for one, index in came if one.content_id not in self.fresh]
-        keys = [(one.content_id,) for one, _ in came if one.data_digest]
-        lacking = set(read_rows(self._database, _LACKING, keys))
-        # Another publication may have named the same content, and been refused. Of a longer chunk,
-        # which is made of parts, its writer alone says the digest.
+        carried = [(one.command.publish, one.index) for one in entries]
+        # A client that got no response may have sent the same command again.
+        carried = [(one, index) for one, index in carried if one.content_id not in self.fresh]
+        keys = [(one.content_id,) for one, _ in carried if one.data_digest]
+        missing = set(read_rows(self._database, _MISSING, keys))
+        # A rejected command may have named the same content, so match the size and digest. The size
+        # matters because the digest of a chunk with extents is supplied by its writer, unchecked.
         found = {
-            one.content_id: Fresh(one.data, one.data_digest, index)
-            for one, index in came
-            if (one.content_id, one.size, one.data_digest) in lacking
+            one.content_id: InlineData(one.data, one.data_digest, index)
+            for one, index in carried
+            if (one.content_id, one.size, one.data_digest) in missing
         }
         self.fresh.update(found)
         return len(found)
 
-    def stand_in(self) -> None:
-        """Have those that are lacking in the database without their bytes: what the log goes on to
-        say of them holds, and some were on chunk servers by its end."""
+    def add_placeholders(self) -> None:
+        """Insert empty placeholders for missing inline data, so that later entries still apply.
+
+        Some of those entries may show that the data was flushed.
+        """
         self.write()
-        self._database.execute(_STAND_IN, (first_part(0),))
+        self._database.execute(_ADD_PLACEHOLDERS, (first_extent(0),))
 
     def give_up(self) -> int:
-        """Those that are still lacking are lost: their chunks get ids, which no chunk server
-        knows.
+        """Declare the remaining placeholders lost, by giving them ids that no chunk server has.
 
-        :returns: how many these are.
+        :returns: the number of lost chunks.
         """
         self.write()
         lost = self._database.execute(_LOST).fetchall()
@@ -215,25 +218,29 @@ class Inline:
     # Transactions
 
     def end(self) -> None:
-        """The transaction was committed."""
+        """Clear the undo information after a commit."""
         self._added.clear()
         self._taken.clear()
 
     def forget(self) -> None:
-        """After a rollback."""
+        """Undo the in-memory changes after a rollback."""
         self.fresh.update(self._taken)
         for content_id in self._added:
             self.fresh.pop(content_id, None)
         self.end()
 
 
-def check_short(publish: wire.Publish, replication: int) -> None:
-    """A file may come with its contents, which the leader has seen: they are its only chunk.
+def check_inline(publish: wire.Publish, replication: int) -> None:
+    """Validate a publish with inline data, which must be the file's only chunk.
 
-    :raises NotInline: where so many heads do not have it as the file wants replicas.
+    The leader has already verified the data against its digest.
+
+    :raises NotInline: if the file requires more replicas than the heads can provide.
     """
     others = publish.chunks or publish.first_index or publish.inherited_chunks or publish.kept_bytes
     if others or not 0 < publish.size <= MAX_INLINE_BYTES:
-        raise InvalidRequest("only a short file comes with its contents", publish.path)
+        raise InvalidRequest(
+            "inline data must be the entire contents of a small file", publish.path
+        )
     if replication > publish.most_replicas:
-        raise NotInline("it has to go to chunk servers at once", publish.path)
+        raise NotInline("the file needs more replicas than inline storage provides", publish.path)

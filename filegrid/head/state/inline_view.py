@@ -1,6 +1,6 @@
-"""Reading what waits to be on chunk servers; see inline.py.
+"""Read unflushed inline data (see :mod:`.inline`).
 
-`fresh` is what only memory has.
+The `in_memory` arguments hold the data that is not in the database.
 """
 
 from __future__ import annotations
@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from filegrid.head.state import policies
-from filegrid.head.state.inline import Fresh, Place
-from filegrid.head.state.nodes import names_to, told_path
+from filegrid.head.state.inline import ChunkKey, InlineData
+from filegrid.head.state.nodes import names_to, origin_path
 from filegrid.head.state.rows import read_rows
 from filegrid.model import join_path, recovery_attributes
 from filegrid.protocol.wire import values_pb2 as wire
@@ -20,7 +20,7 @@ from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 _DATA = "SELECT data FROM inline WHERE content_id = ? AND position = ?"
 _PLACES = "SELECT content_id, position FROM inline"
 _PLACES_OF = f"{_PLACES} WHERE content_id = ?"
-_WAITING = """SELECT chunks.content_id, chunks.position, data, chunks.digest, contents.replication,
+_UNFLUSHED = """SELECT chunks.content_id, chunks.position, data, chunks.digest, contents.replication,
         chunk_bytes, chunk_count, mtime_ms, attributes, parent, name
     FROM chunks LEFT JOIN inline USING (content_id, position) JOIN contents USING (content_id)
         JOIN nodes ON nodes.id = contents.node LEFT JOIN attributes ON attributes.node = nodes.id
@@ -28,10 +28,10 @@ _WAITING = """SELECT chunks.content_id, chunks.position, data, chunks.digest, co
         AND chunk_id = x''"""
 
 
-class Waiting(NamedTuple):
-    """A chunk whose bytes are here, to be stored elsewhere.
+class UnflushedChunk(NamedTuple):
+    """A chunk of inline data that has not been flushed to chunk servers.
 
-    :ivar origin: what its replicas say of it.
+    :ivar origin: the metadata to store with its replicas.
     """
 
     data: bytes
@@ -40,12 +40,12 @@ class Waiting(NamedTuple):
     spread: wire.Spread.ValueType
 
     @property
-    def place(self) -> Place:
+    def place(self) -> ChunkKey:
         return self.origin.content_id, self.origin.index
 
 
 def data_of(
-    database: sqlite3.Connection, fresh: Mapping[bytes, Fresh], place: Place
+    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], place: ChunkKey
 ) -> bytes | None:
     content_id, position = place
     if position == 0 and (kept := fresh.get(content_id)) is not None:
@@ -54,40 +54,40 @@ def data_of(
     return row[0] if row else None
 
 
-def places(database: sqlite3.Connection, fresh: Mapping[bytes, Fresh]) -> list[Place]:
+def places(database: sqlite3.Connection, fresh: Mapping[bytes, InlineData]) -> list[ChunkKey]:
     return [*((content_id, 0) for content_id in list(fresh)), *database.execute(_PLACES)]
 
 
 def places_of(
-    database: sqlite3.Connection, fresh: Mapping[bytes, Fresh], content_id: bytes
-) -> list[Place]:
+    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], content_id: bytes
+) -> list[ChunkKey]:
     return (
         [(content_id, 0)] if content_id in fresh else [*database.execute(_PLACES_OF, (content_id,))]
     )
 
 
-def described(
-    database: sqlite3.Connection, fresh: Mapping[bytes, Fresh], wanted: Sequence[Place]
-) -> list[Waiting]:
-    """Those that still wait, in the same order."""
+def unflushed_chunks(
+    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], wanted: Sequence[ChunkKey]
+) -> list[UnflushedChunk]:
+    """Return those of the wanted chunks that are still unflushed, in the same order."""
     folders: dict[int, tuple[list[str] | None, wire.Spread.ValueType]] = {}
-    found: dict[Place, Waiting] = {}
-    for row in list(read_rows(database, _WAITING, wanted)):
+    found: dict[ChunkKey, UnflushedChunk] = {}
+    for row in list(read_rows(database, _UNFLUSHED, wanted)):
         content_id, position, data, digest, *numbers, attributes, parent, name = row
         kept = fresh.get(content_id) if position == 0 else None
         if kept is not None and kept.digest == digest:
             data = kept.data
-        if data is None:  # settled a moment ago, or its client has used the id again
+        if data is None:  # just flushed, or the client has reused the id
             continue
         if parent not in folders:
-            said = policies.effective(database, parent).spread
-            spread = wire.SPREAD_HOST if said == wire.SPREAD_HOST else wire.SPREAD_RACK
+            configured = policies.effective(database, parent).spread
+            spread = wire.SPREAD_HOST if configured == wire.SPREAD_HOST else wire.SPREAD_RACK
             folders[parent] = names_to(database, parent), spread
         above, spread = folders[parent]
         replication, chunk_bytes, chunk_count, mtime_ms = numbers
         origin = ChunkOrigin(
             content_id=content_id,
-            path="" if above is None else told_path(join_path([*above, name.decode()])),
+            path="" if above is None else origin_path(join_path([*above, name.decode()])),
             index=position,
             chunk_bytes=chunk_bytes,
             chunk_count=chunk_count,
@@ -96,5 +96,5 @@ def described(
         )
         if attributes and position == 0:
             origin.attributes.CopyFrom(recovery_attributes(wire.Attributes.FromString(attributes)))
-        found[content_id, position] = Waiting(data, digest, origin, spread)
+        found[content_id, position] = UnflushedChunk(data, digest, origin, spread)
     return [found[place] for place in wanted if place in found]

@@ -1,28 +1,29 @@
-"""Which heads are to vote, and the next step towards that: a pure choice of the leader.
+"""Pure functions with which the leader chooses the next change to the set of voting heads.
 
-Heads come and go one at a time (R7), as in Raft's single-server change (Ongaro 2014, chapter 4).
-Why two configurations never both decide:
+Heads join and leave one at a time (R7), as in Raft's single-server change (Ongaro 2014, chapter 4).
+Two configurations can never decide independently, for these reasons:
 
-- Each differs from the one before by one voter, so that a majority of the one and a majority of the
-  other always share a member: two leaders of one epoch, or two different committed entries at one
-  place of the log, would need the vote of that member twice.
-- A head goes by the newest configuration in its log, committed or not; and a leader proposes the
-  next only when the one before is committed. So of all that are in use at a time any two are equal
-  or neighbours.
-- It proposes one only after an entry of its own epoch is committed, its barrier (R4). Otherwise two
-  leaders could each begin from the same old configuration and make changes of it that are no
-  neighbours (the fault that Ongaro found in his own rule in 2015).
-- A change that a dying leader left in some logs is committed by the next, or taken back with the
-  rest of what nobody committed; what an operator asked for is in the state, and the next leader
-  goes on with it.
+- Consecutive configurations differ by one voter, so their majorities overlap. Two leaders in one
+  epoch, or two different committed entries at one index, would need the shared member to vote
+  twice.
+- A head uses the newest configuration in its log, committed or not, and a leader proposes the next
+  only after the previous one is committed. Any two configurations in use are therefore equal or
+  consecutive.
+- A leader proposes a configuration only after committing the barrier of its own epoch (R4).
+  Otherwise two leaders could derive non-consecutive configurations from the same old one (the bug
+  that Ongaro reported in 2015).
+- If a failing leader leaves a change in some logs, the next leader commits it or discards it with
+  the other uncommitted entries. The operator's request is in the state, so the next leader resumes
+  it.
 
-A new head counts only once it has caught up; until then it is told what is committed, or its
-empty log would stand in the way of every commit. A head that is to go is left in where the others
-that can be reached could not decide without it. And a leader that is to go first lets another lead.
+A new head votes only after it has caught up, since its empty log would otherwise stall commits;
+until then it only receives committed entries. A removed head keeps its vote while the other
+reachable heads would have no quorum without it. A leader that is being removed first hands over
+leadership.
 
-A new head gets its vote only while all that vote can be reached. Beside one of three that is dead
-it would make four, of which all three that live must agree: more can go wrong than before it came.
-So one that is dead is removed before another comes.
+A new head gets its vote only while all voters are reachable. Adding a fourth head while one of
+three is down would require all three live heads for a quorum, which is more fragile than before. A
+dead head must therefore be removed before another is added.
 """
 
 from __future__ import annotations
@@ -33,19 +34,19 @@ from dataclasses import dataclass
 from filegrid.election.quorum import Member, Membership
 
 MAX_HEADS = 9
-"""Every change waits for a majority of them, and each talks to each."""
+"""The most heads in a grid. Every change waits for a quorum, and all heads are interconnected."""
 
 CAUGHT_UP_ENTRIES = 1000
-"""A head that is behind by no more than this gets a vote: it soon has the rest."""
+"""The largest lag, in entries, at which a new head counts as caught up and gets a vote."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredHead:
-    """What an operator said of a head; of those in everybody's configuration nothing need be said.
+    """A head that an operator added or removed. Heads in the configuration file need no record.
 
-    :ivar address: HOST:PORT; empty if the head was only ever configured, or has not returned since
-        a restore.
-    :ivar wanted: false once it was removed.
+    :ivar address: HOST:PORT; empty if the head was only ever configured, or has not reconnected
+        since a restore.
+    :ivar wanted: false once the head has been removed.
     """
 
     name: str
@@ -61,12 +62,12 @@ def next_voters(
     removed: Collection[str],
     ready: Callable[[Member], bool],
 ) -> frozenset[Member] | None:
-    """The configuration to propose now; None where nothing is to be changed, or not yet.
+    """Return the configuration to propose next, or None if no change is needed or safe yet.
 
     :param me: the leader.
-    :param present: the other heads that can be reached, in the incarnations that they have now.
-    :param removed: names of heads that are to have no vote.
-    :param ready: whether one lacks next to nothing of the log.
+    :param present: the other reachable heads, with their current incarnations.
+    :param removed: the names of heads that must lose their vote.
+    :param ready: returns whether a head has caught up with the log.
     """
     here = {*present, me}
     for member in sorted(present):
@@ -84,7 +85,7 @@ def next_voters(
     return None
 
 
-def heir(
+def choose_successor(
     voters: frozenset[Member],
     *,
     me: Member,
@@ -92,9 +93,9 @@ def heir(
     removed: Collection[str],
     matched: Callable[[Member], int],
 ) -> Member | None:
-    """Who is to lead in the place of a leader that is to go; None where it may stay, or has to.
+    """Return the head that should take over from a removed leader, or None if it stays.
 
-    :param matched: up to where one has the log.
+    :param matched: returns the last log index that a head is known to have.
     """
     if me.name not in removed:
         return None

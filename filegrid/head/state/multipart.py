@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.model import INITIATOR, UPLOADS
 from filegrid.protocol.wire.journal_pb2 import Asker
 from filegrid.protocol.wire.values_pb2 import Attributes
@@ -32,7 +32,7 @@ def with_initiator(attributes: Attributes, asker: Asker) -> Attributes:
     return named
 
 
-def is_own(tree: Tree, names: Sequence[str], asker: Asker) -> bool:
+def is_own(tree: FolderTree, names: Sequence[str], asker: Asker) -> bool:
     """Return whether a path is the folder, or a part, of an upload that `asker` initiated."""
     upload = names if is_upload(names) else names[:-1]
     if not is_upload(upload) or not tree.has(upload):

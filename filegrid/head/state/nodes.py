@@ -1,4 +1,4 @@
-"""The nodes of the tree of names as their rows have them: finding one, a page, a way up."""
+"""Queries on the `nodes` table: path lookup, folder listing, and the path of a node."""
 
 from __future__ import annotations
 
@@ -35,21 +35,22 @@ _PARENT = "SELECT parent, name FROM nodes WHERE id = ?"
 _TOTALS = "SELECT files, bytes FROM folders WHERE id = ?"
 
 MAX_STEPS = 10
-"""In one statement, each inside the next: SQLite's parser refuses more than 12. Deeper paths are
-rare, and each length is a statement of its own."""
+"""The most path components resolved by one nested query; SQLite's parser rejects more than 12.
+Deeper paths are rare, and each depth needs its own prepared statement.
+"""
 
 
 LISTING_BYTES = 3 * 1024 * 1024
-"""One answer has less than this in nodes: with all else in it, it has to fit in a frame."""
+"""The size limit of the nodes in one listing, so that the response fits in a frame."""
 
 _NODE_BYTES = 512
-"""A node in a listing, with the longest name, but without the path of its folder."""
+"""The size of a listed node with the longest name, excluding its folder's path."""
 
 
-class Stored(NamedTuple):
-    """A node as its row and that of its contents have it; those of a folder are None.
+class NodeRow(NamedTuple):
+    """A node's row joined with that of its contents. The content fields of a folder are None.
 
-    :ivar attributes: wire.Attributes, where it has any.
+    :ivar attributes: the serialized wire.Attributes, if the node has any.
     """
 
     parent: int
@@ -71,7 +72,10 @@ class Stored(NamedTuple):
         return self.kind == FOLDER
 
     def to_wire(self, path: str, node: wire.Node | None = None) -> wire.Node:
-        """:param node: a new message that is to have it, as a part of another."""
+        """Convert the row to a wire message.
+
+        :param node: an empty message to fill in, such as a field of another message.
+        """
         node = wire.Node() if node is None else node
         node.path, node.mtime_ms, node.version = path, self.mtime_ms, self.version
         if self.is_folder:
@@ -86,7 +90,7 @@ class Stored(NamedTuple):
         return node
 
     def outcome(self, path: str, **more: Any) -> journal.Outcome:
-        """Of a change that made this, or found it.
+        """Return the outcome of a command that created or found this node.
 
         :param more: other fields of the outcome.
         """
@@ -95,31 +99,31 @@ class Stored(NamedTuple):
         return found
 
 
-def child(database: sqlite3.Connection, parent: int, name: bytes) -> Stored | None:
+def child(database: sqlite3.Connection, parent: int, name: bytes) -> NodeRow | None:
     row = database.execute(_CHILD, (parent, name)).fetchone()
-    return None if row is None else Stored._make(row)
+    return None if row is None else NodeRow._make(row)
 
 
 def children(
     database: sqlite3.Connection, parent: int, *, after: bytes = b"", limit: int
-) -> list[Stored]:
-    """Those with names greater than `after`, in byte order."""
-    return [Stored._make(row) for row in database.execute(_CHILDREN, (parent, after, limit))]
+) -> list[NodeRow]:
+    """Return a folder's nodes with names greater than `after`, in byte order."""
+    return [NodeRow._make(row) for row in database.execute(_CHILDREN, (parent, after, limit))]
 
 
 def children_from(
     database: sqlite3.Connection, parent: int, name: bytes, limit: int
-) -> list[Stored]:
-    """Those from a name on, in byte order."""
-    return [Stored._make(row) for row in database.execute(_FROM, (parent, name, limit))]
+) -> list[NodeRow]:
+    """Return a folder's nodes from `name` on, inclusive, in byte order."""
+    return [NodeRow._make(row) for row in database.execute(_FROM, (parent, name, limit))]
 
 
 def follow(step: Callable[[int, bytes], tuple[int, bool] | None], names: Sequence[str]) -> int:
-    """The id of the folder at the end of `names`.
+    """Resolve a path to the id of a folder.
 
-    :param step: gives the id of what is in a folder under a name, and whether it is a folder.
-    :raises NoSuchPath: naming the first that is missing.
-    :raises NotAFolder: naming the file in the way.
+    :param step: looks up a name in a folder, and returns its id and whether it is a folder.
+    :raises NoSuchPath: for the first missing component.
+    :raises NotAFolder: for the first component that is a file.
     """
     at = ROOT
     for depth, name in enumerate(names):
@@ -133,7 +137,7 @@ def follow(step: Callable[[int, bytes], tuple[int, bool] | None], names: Sequenc
 
 
 def find_folder(database: sqlite3.Connection, names: Sequence[str]) -> int:
-    """As :func:`follow`."""
+    """Resolve a path to the id of a folder, or raise NoSuchPath or NotAFolder."""
 
     def step(parent: int, name: bytes) -> tuple[int, bool] | None:
         found = database.execute(_STEP, (parent, name)).fetchone()
@@ -142,64 +146,71 @@ def find_folder(database: sqlite3.Connection, names: Sequence[str]) -> int:
     return follow(step, names)
 
 
-def need(database: sqlite3.Connection, names: Sequence[str]) -> Stored:
-    """What is at the end of `names`; raises like :func:`follow`, and NoSuchPath of the last."""
+def need(database: sqlite3.Connection, names: Sequence[str]) -> NodeRow:
+    """Return the node at a path, or raise NoSuchPath or NotAFolder."""
     if not names:
         return existing(child(database, 0, b""), names)
     at = find_folder(database, names[:-1])
     return existing(child(database, at, names[-1].encode()), names)
 
 
-def find_at_once(database: sqlite3.Connection, names: Sequence[str]) -> Stored | None:
-    """What is at the end of `names`, by one statement; None also where that is to be found out,
-    or told why not, step by step."""
+def find_at_once(database: sqlite3.Connection, names: Sequence[str]) -> NodeRow | None:
+    """Look up a path with a single query.
+
+    Return None if the path is missing, too deep or the root; the caller then resolves it step by
+    step.
+    """
     if not 0 < len(names) <= MAX_STEPS:
         return None
-    row = database.execute(_way(len(names)), [name.encode() for name in names]).fetchone()
-    return None if row is None else Stored._make(row)
+    row = database.execute(_path_query(len(names)), [name.encode() for name in names]).fetchone()
+    return None if row is None else NodeRow._make(row)
 
 
 @lru_cache(maxsize=MAX_STEPS)
-def _way(steps: int) -> str:
+def _path_query(steps: int) -> str:
     at = str(ROOT)
     for _ in range(steps - 1):
         at = f"(SELECT id FROM nodes WHERE parent = {at} AND name = ?)"
     return f"{COLUMNS}WHERE parent = {at} AND name = ?"
 
 
-def existing(found: Stored | None, names: Sequence[str]) -> Stored:
-    """:raises NoSuchPath: where nothing was found at `names`."""
+def existing(found: NodeRow | None, names: Sequence[str]) -> NodeRow:
+    """Return `found`, or raise NoSuchPath if it is None."""
     if found is None:
         raise NoSuchPath("no such file or folder", join_path(names))
     return found
 
 
-def check_version(found: Stored | None, version: int, path: str) -> None:
-    """What is there is what somebody has seen (R11).
+def check_version(found: NodeRow | None, version: int, path: str) -> None:
+    """Check that a node still has the version that the client expects (R11).
 
-    :param version: that it had then; 0 where nobody minds.
-    :raises VersionConflict: where it has another, or is gone.
+    :param version: the expected version; 0 skips the check.
+    :raises VersionConflict: if the node has another version or no longer exists.
     """
     if version and (found is None or found.version != version):
-        raise VersionConflict("it was changed meanwhile", path, advice="look at it again")
+        raise VersionConflict(
+            "the path was changed or removed after it was read",
+            path,
+            advice="read it again, then retry",
+        )
 
 
-def check_free(old: Stored | None, path: str, *, replace: bool, version: int) -> None:
-    """A file may be made where `old` is.
+def check_free(old: NodeRow | None, path: str, *, replace: bool, version: int) -> None:
+    """Check that a file may be created in place of `old`.
 
-    :param replace: whether it may take the place of another.
-    :param version: as of :func:`check_version`: it may take the place of this one in any case.
-    :raises IsAFolder, AlreadyExists, VersionConflict: where it may not.
+    :param replace: whether an existing file may be replaced.
+    :param version: if nonzero, the version that `old` must have; it implies `replace`.
+    :raises IsAFolder, AlreadyExists, VersionConflict: if the file may not be created.
     """
     if old is not None and old.is_folder:
         raise IsAFolder("this is a folder", path)
     check_version(old, version, path)
     if old is not None and not version and not replace:
-        raise AlreadyExists("it exists already", path, advice=TO_REPLACE)
+        raise AlreadyExists("the file already exists", path, advice=TO_REPLACE)
 
 
 def names_to(database: sqlite3.Connection, node: int) -> list[str] | None:
-    """The names from the root to `node`; None for what is not below the root."""
+    """Return the path components of a node, or None if it is not below the root."""
     names: list[str] = []
     while node != ROOT:
         row = database.execute(_PARENT, (node,)).fetchone()
@@ -210,18 +221,17 @@ def names_to(database: sqlite3.Connection, node: int) -> list[str] | None:
     return names[::-1]
 
 
-def told_path(path: str) -> str:
-    """As a chunk says it on disk: nothing where there is no room for it there, as of what was moved
-    down with its folder."""
+def origin_path(path: str) -> str:
+    """Return the path to store with a chunk, or "" if moving a folder has made it too long."""
     return path if len(path.encode()) <= MAX_PATH_BYTES else ""
 
 
 def totals(database: sqlite3.Connection, folder: int) -> tuple[int, int]:
-    """Files and bytes below a folder."""
+    """Return the number of files and bytes below a folder."""
     row: tuple[int, int] = database.execute(_TOTALS, (folder,)).fetchone()
     return row
 
 
 def listing_limit(names: Sequence[str], limit: int) -> int:
-    """How many nodes of a folder fit in one answer; fewer than `limit` where its path is long."""
+    """Reduce `limit` to the number of a folder's nodes that fit in one response."""
     return min(limit, LISTING_BYTES // (len(join_path(names).encode()) + _NODE_BYTES))

@@ -1,12 +1,11 @@
-"""What holds for a folder and all below it: replication, spread, time in the trash, and quotas.
+"""Folder policies: replication, spread, trash retention and quotas.
 
-A value that is not set at a folder is that of the nearest folder above it that sets one; where
-none does, the grid's setting holds. A quota counts all below its folder, what is in the trash not;
-where folders with quotas lie in each other, all of them have to be kept.
+A folder inherits each unset value from its nearest ancestor that sets it, or else from the grid's
+settings. A quota counts everything below its folder except the trash. Nested quotas all apply.
 
-Existing files follow a changed replication by background work: folders that are to be looked
-through wait in the table ``policy_work``, each with the last name that was looked at. A file whose
-writer asked for a replication keeps it.
+A replication change reaches existing files in the background. The table ``policy_work`` queues the
+folders to scan, each with the last name scanned. A file whose writer set its replication explicitly
+keeps that value.
 """
 
 from __future__ import annotations
@@ -20,14 +19,14 @@ from typing import NamedTuple
 
 from filegrid.errors import NoSpace
 from filegrid.head.state.contents import Contents
-from filegrid.head.state.nodes import Stored, children, names_to, totals
+from filegrid.head.state.nodes import NodeRow, children, names_to, totals
 from filegrid.head.state.schema import FOLDER, ROOT, TRASH
-from filegrid.head.state.tree import MAX_FOLDERS, Tree
+from filegrid.head.state.tree import MAX_FOLDERS, FolderTree
 from filegrid.model import join_path
 from filegrid.protocol.wire import values_pb2 as wire
 
 POLICY_NAMES = ("replication", "spread", "trash_seconds", "quota_bytes", "quota_files")
-"""What a folder may say; columns of the table, and fields of wire.SetPolicy."""
+"""The policy settings, which are columns of the table and fields of wire.SetPolicy."""
 
 _ANY = "SELECT EXISTS (SELECT 1 FROM policies) OR EXISTS (SELECT 1 FROM policy_work)"
 _VALUES = "replication, spread, trash_seconds, quota_bytes, quota_files"
@@ -48,7 +47,7 @@ _COUNT_WORK = "SELECT count(*) FROM policy_work"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """What a folder says, or what holds for it; None: nothing is said."""
+    """A folder's own or effective policy. None means that a value is not set."""
 
     replication: int | None = None
     spread: int | None = None  # wire.Spread
@@ -64,16 +63,16 @@ class Policy:
 _NOTHING = Policy()
 
 
-class Gain(NamedTuple):
-    """Something comes to be below a folder, or with negative numbers goes from there."""
+class UsageDelta(NamedTuple):
+    """A change in the usage below a folder; negative numbers release quota."""
 
     folder: int
     files: int
     bytes: int
 
 
-class Listed(NamedTuple):
-    """A folder that says something."""
+class ListedPolicy(NamedTuple):
+    """A folder that has a policy, with its usage."""
 
     folder: int
     path: str
@@ -83,11 +82,11 @@ class Listed(NamedTuple):
 
 
 def effective(database: sqlite3.Connection, folder: int) -> Policy:
-    """What holds in a folder; the quotas are those of the nearest folder that has one."""
-    return _first_said(_upwards(database, folder))
+    """Return a folder's effective policy, with the quotas of the nearest folder that has any."""
+    return _merge(_upwards(database, folder))
 
 
-def _first_said(way: Iterable[tuple[int, Policy | None]]) -> Policy:
+def _merge(way: Iterable[tuple[int, Policy | None]]) -> Policy:
     found = _NOTHING
     for _, policy in way:
         if policy is not None:
@@ -102,7 +101,7 @@ def _first_said(way: Iterable[tuple[int, Policy | None]]) -> Policy:
 
 
 def nearest_folder(database: sqlite3.Connection, names: Iterable[str]) -> int:
-    """The deepest folder on the way along `names` that exists."""
+    """Return the deepest existing folder along a path."""
     at = ROOT
     for name in names:
         row = database.execute(_BELOW, (at, name.encode())).fetchone()
@@ -112,65 +111,68 @@ def nearest_folder(database: sqlite3.Connection, names: Iterable[str]) -> int:
     return at
 
 
-def list_policies(database: sqlite3.Connection, after: int, limit: int) -> list[Listed]:
-    """Folders that say something, in the order of their numbers; in the trash without a path."""
+def list_policies(database: sqlite3.Connection, after: int, limit: int) -> list[ListedPolicy]:
+    """Return a page of the folders with policies, by id. Trashed folders have an empty path."""
     found = []
     for folder, *values in database.execute(_LIST, (after, limit)).fetchall():
         names = names_to(database, folder)
         path = join_path(names) if names is not None else ""
         files, size = totals(database, folder)
-        found.append(Listed(folder, path, _policy(values), files, size))
+        found.append(ListedPolicy(folder, path, _policy(values), files, size))
     return found
 
 
 def work_left(database: sqlite3.Connection) -> int:
-    """How many folders are known to be looked through yet; 0: all files follow the policies."""
+    """Return the number of folders queued for scanning; 0 if all files match their policies."""
     count: int = database.execute(_COUNT_WORK).fetchone()[0]
     return count
 
 
 class Policies:
-    """Changes of the policies, and what they demand of other changes."""
+    """The state machine's cache of policies, which also enforces quotas and applies changes."""
 
-    def __init__(self, database: sqlite3.Connection, tree: Tree, contents: Contents) -> None:
+    def __init__(self, database: sqlite3.Connection, tree: FolderTree, contents: Contents) -> None:
         self._database = database
         self._tree = tree
         self._contents = contents
-        # Asked with every change, and so kept over transactions: mostly nobody says anything, and
-        # else a few folders do.
+        # Cached across transactions, because every change reads them and few folders have policies.
         self._any: bool | None = None
-        self._said: dict[int, Policy | None] = {}
+        self._cache: dict[int, Policy | None] = {}
 
-    # Looking
+    # Queries
 
     def effective(self, folder: int) -> Policy:
-        return _NOTHING if self._nobody else _first_said(self._upwards(folder))
+        return _NOTHING if self._no_policies else _merge(self._upwards(folder))
 
     @property
-    def _nobody(self) -> bool:
-        """Whether no folder says anything, and all files have followed what any said before."""
+    def _no_policies(self) -> bool:
+        """Whether no folder has a policy and no policy change is still being applied."""
         if self._any is None:
             self._any = bool(self._database.execute(_ANY).fetchone()[0])
         return not self._any
 
     def _upwards(self, folder: int) -> Iterable[tuple[int, Policy | None]]:
-        """As the function of this name, from memory."""
-        return () if self._nobody else ((at, self._says(at)) for at in self._tree.upwards(folder))
+        """Return a folder and its ancestors with their own policies, from the cache."""
+        return (
+            ()
+            if self._no_policies
+            else ((at, self._own_policy(at)) for at in self._tree.upwards(folder))
+        )
 
-    def _says(self, folder: int) -> Policy | None:
-        if folder not in self._said:
-            if len(self._said) >= MAX_FOLDERS:
-                self._said.clear()
+    def _own_policy(self, folder: int) -> Policy | None:
+        if folder not in self._cache:
+            if len(self._cache) >= MAX_FOLDERS:
+                self._cache.clear()
             row = self._database.execute(_OF, (folder,)).fetchone()
-            self._said[folder] = _policy(row) if row else None
-        return self._said[folder]
+            self._cache[folder] = _policy(row) if row else None
+        return self._cache[folder]
 
-    def check_room(self, gains: Iterable[Gain]) -> None:
-        """All these together keep all quotas.
+    def check_room(self, gains: Iterable[UsageDelta]) -> None:
+        """Check that these usage changes, taken together, stay within every quota.
 
-        :raises NoSpace: naming the folder whose quota they pass.
+        :raises NoSpace: for the folder whose quota would be exceeded.
         """
-        if self._nobody:
+        if self._no_policies:
             return
         files: Counter[int] = Counter()
         size: Counter[int] = Counter()
@@ -194,53 +196,53 @@ class Policies:
             return
         path = join_path(names_to(self._database, folder) or [])
         raise NoSpace(
-            f"the quota of {limit} {unit} does not allow {used + more}",
+            f"the quota of {limit} {unit} would be exceeded ({used + more} needed)",
             path,
-            advice=f"remove something there, or raise it with: filegrid quota set {quote(path)}",
+            advice=f"remove files, or raise the quota with: filegrid quota set {quote(path)}",
         )
 
-    # Changing
+    # Updates
 
     def change(self, folder: int, change: wire.SetPolicy) -> Policy:
-        """Set and unset values of a folder; returns what it says now."""
+        """Set and unset a folder's policy values, and return its new policy."""
         self._any = None
-        before = after = self._says(folder) or _NOTHING
-        said = {field.name: value for field, value in change.ListFields()}
-        after = replace(after, **{name: said[name] for name in POLICY_NAMES if name in said})
+        before = after = self._own_policy(folder) or _NOTHING
+        given = {field.name: value for field, value in change.ListFields()}
+        after = replace(after, **{name: given[name] for name in POLICY_NAMES if name in given})
         after = replace(after, **dict.fromkeys(change.unset))
         if after.is_empty:
             self._database.execute(_UNSET, (folder,))
         else:
             values = [getattr(after, name) for name in POLICY_NAMES]
             self._database.execute(_SET, (folder, *values))
-        self._said[folder] = None if after.is_empty else after
+        self._cache[folder] = None if after.is_empty else after
         if after.replication != before.replication:
-            self._look_through(folder)
+            self._queue_scan(folder)
         return after
 
     def moved(
-        self, node: Stored, before: Policy | None, parent: int, default_replication: int
+        self, node: NodeRow, before: Policy | None, parent: int, default_replication: int
     ) -> list[bytes]:
-        """`node` now hangs below `parent`, and `before` held where it was; None: nobody knows.
+        """Apply the policy of `parent` to a node that has moved there.
 
-        :returns: the contents that want another number of replicas now; those below a folder
-            follow later.
+        :param before: the effective policy at the old location; None if unknown.
+        :returns: the contents whose replication changed. Files below a folder are updated later.
         """
-        if before is not None and self._nobody:
+        if before is not None and self._no_policies:
             return []
         wanted = self.effective(parent).replication
         if before is not None and before.replication == wanted and not work_left(self._database):
-            return []  # it has followed that
+            return []  # the node already has this replication
         if node.is_folder:
-            self._look_through(node.id)
+            self._queue_scan(node.id)
             return []
         return self._resize(node, wanted or default_replication)
 
     def apply(self, limit: int, default_replication: int) -> tuple[int, list[bytes]]:
-        """Look through the next folders, at most `limit` nodes; what is there follows the policy.
+        """Scan up to `limit` nodes in the queued folders and update their replication.
 
-        :returns: how many nodes they were, `limit` where more may wait; and the contents that
-            want another number of replicas now.
+        :returns: the number of nodes scanned, which is `limit` if more may remain, and the contents
+            whose replication changed.
         """
         changed: list[bytes] = []
         left = limit
@@ -250,7 +252,7 @@ class Policies:
                 break
             folder, after = row
             if names_to(self._database, folder) is None:
-                # Thrown away meanwhile: it stays as it was, and follows once it is restored.
+                # The folder is now in the trash. It is queued again if it is restored.
                 self._database.execute(_DROP_WORK, (folder,))
                 left -= 1
                 continue
@@ -258,7 +260,7 @@ class Policies:
             page = children(self._database, folder, after=after, limit=left)
             for node in page:
                 if node.is_folder:
-                    self._look_through(node.id)
+                    self._queue_scan(node.id)
                 else:
                     changed += self._resize(node, wanted)
             if len(page) < left:
@@ -270,24 +272,24 @@ class Policies:
         return limit - left, changed
 
     def forget(self) -> None:
-        """After a rollback: drop what may not be so any more."""
+        """Discard the cached policies after a rollback."""
         self._any = None
-        self._said.clear()
+        self._cache.clear()
 
-    def _look_through(self, folder: int) -> None:
+    def _queue_scan(self, folder: int) -> None:
         self._any = None
         self._database.execute(_ADD_WORK, (folder,))
 
-    def _resize(self, node: Stored, wanted: int) -> list[bytes]:
+    def _resize(self, node: NodeRow, wanted: int) -> list[bytes]:
         assert node.content_id is not None
         if not wanted or not self._contents.resize(node.content_id, wanted):
             return []
-        self._tree.reread()  # a file is read together with the replication of its content
+        self._tree.reread()  # cached nodes include their replication
         return [node.content_id]
 
 
 def _upwards(database: sqlite3.Connection, folder: int) -> Iterator[tuple[int, Policy | None]]:
-    """A folder and those above it, each with what it says; nothing where nobody says anything."""
+    """Yield a folder and its ancestors with their own policies, unless no policies exist."""
     if not database.execute(_ANY).fetchone()[0]:
         return
     at = folder

@@ -1,11 +1,11 @@
-"""What each command of the log demands of those who ask for it, where anything is granted.
+"""The permissions that each log command requires once the grid has grants.
 
-It is looked at when the command is applied, so that none slips through that comes after a
-revocation. The state and ``Command.asked_by`` alone decide; heads ask for what has nobody there. A
-command that is not named here is for operators alone.
+Permissions are checked when a command is applied, so no command ordered after a revocation can
+succeed. The decision depends only on the state and ``Command.asked_by``, which is unset in the
+heads' own commands. Commands not listed here are restricted to operators.
 
-An error must not tell what somebody may not see. So the first demand is always the same, whether a
-path exists or not, and is made of the nearest folder that does.
+An error must not reveal what the caller may not see. The first check is therefore the same whether
+or not the path exists, and is made on the nearest existing folder.
 """
 
 from __future__ import annotations
@@ -16,31 +16,30 @@ from typing import Any
 
 from filegrid.errors import NotPermitted
 from filegrid.head.state import multipart, shares, symlinks
-from filegrid.head.state.grants import Rights, refusal, right_at
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.grants import Grants, permission_denied, right_at
+from filegrid.head.state.nodes import NodeRow
 from filegrid.head.state.schema import RegisterFile
-from filegrid.head.state.trash import Trash, no_such_trash, thrown_from
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.trash import Trash, no_such_trash, original_folder
+from filegrid.head.state.tree import FolderTree
 from filegrid.levels import Level
 from filegrid.model import Right, join_path, split_path
 from filegrid.protocol.wire import access_pb2 as access
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 
-FREE = frozenset({"open_session", "close_session", "keep_sessions", "stage_chunks", "join"})
-"""Of sessions and what they are uploading, which the session itself guards; and of invitations,
-which are their own right."""
+UNRESTRICTED = frozenset({"open_session", "close_session", "keep_sessions", "stage_chunks", "join"})
+"""The commands that need no permission, because a session or an invitation authorizes them."""
 
 
-class Demands:
-    """Looks at commands before they are applied."""
+class PermissionChecker:
+    """The permission check that runs before each command is applied."""
 
     def __init__(
         self,
         database: sqlite3.Connection,
         registers: RegisterFile,
-        tree: Tree,
-        rights: Rights,
+        tree: FolderTree,
+        rights: Grants,
         trash: Trash,
     ) -> None:
         self._database = database
@@ -48,7 +47,7 @@ class Demands:
         self._tree = tree
         self._rights = rights
         self._trash = trash
-        self._of: dict[str, Callable[[Any, journal.Asker], None]] = {
+        self._checks: dict[str, Callable[[Any, journal.Asker], None]] = {
             "make_folder": self._make_folder,
             "set_attributes": self._set_attributes,
             "publish": self._publish,
@@ -62,8 +61,9 @@ class Demands:
         }
 
     def check(self, kind: str, command: journal.Command) -> None:
-        """:param kind: of the command.
-        :raises NotPermitted: where who asked may not do it.
+        """Raise NotPermitted unless the caller may run the command.
+
+        :param kind: the name of the command's `change` field.
         """
         asker = command.asked_by
         if asker.is_operator or not command.HasField("asked_by"):
@@ -74,19 +74,21 @@ class Demands:
         if self._rights.is_open:
             if kind == "set_grant":
                 raise NotPermitted(
-                    "the first grant is an operator's",
+                    "permission denied: only an operator can create the first grant",
                     command.set_grant.path,
-                    advice="until then everybody may do everything",
+                    advice="until then every client has full access",
                 )
             return
-        if kind in self._of:
-            self._of[kind](getattr(command, kind), asker)
-        elif kind not in FREE:
-            raise NotPermitted("this is for operators", asker.name)
+        if kind in self._checks:
+            self._checks[kind](getattr(command, kind), asker)
+        elif kind not in UNRESTRICTED:
+            raise NotPermitted(
+                "permission denied: this command requires an operator certificate", asker.name
+            )
 
     def _by_link(self, share: shares.Share, kind: str, command: journal.Command) -> None:
-        """Whoever has a link makes new files at most, where it says so and its maker may."""
-        if kind in FREE:
+        """Allow a share link only to create files, and only if it and its creator permit that."""
+        if kind in UNRESTRICTED:
             return
         publish = command.publish
         names = split_path(publish.path) if kind == "publish" else []
@@ -94,7 +96,7 @@ class Demands:
         replaces = publish.replace or publish.base_version or publish.if_version
         may_add = share.right is Right.ADD and share.ends_ms > command.log_time_ms
         if not (names and may_add and share.folder in way) or replaces or publish.completes:
-            raise NotPermitted("this link does not allow it", join_path(names))
+            raise NotPermitted("the share link does not allow this operation", join_path(names))
         if not self._rights.is_open:
             self._publish(publish, share.maker)
 
@@ -103,7 +105,7 @@ class Demands:
 
     def _make_folder(self, change: wire.MakeFolder, asker: journal.Asker) -> None:
         names = split_path(change.path)
-        if change.parents:  # it may exist, and whoever sees it is told so
+        if change.parents:  # succeeds for any reader if the folder already exists
             self._need(asker, Right.READ, names, join_path(names))
             if self._tree.has(names):
                 return
@@ -120,7 +122,10 @@ class Demands:
             self._discard(change.completes, asker)
 
     def _put(self, path: str, asker: journal.Asker, *, replaces: bool) -> None:
-        """:param replaces: whether what is there may give way."""
+        """Check the permission to create a file.
+
+        :param replaces: whether the command may replace an existing file.
+        """
         names = split_path(path)
         self._need(asker, Right.ADD, names[:-1], join_path(names))
         if replaces and self._tree.has(names):
@@ -143,19 +148,19 @@ class Demands:
             self._discard(change.completes, asker)
 
     def _read(self, path: str, asker: journal.Asker) -> None:
-        """Where links on the way to a file lead, one has to have the right too."""
+        """Check the read permission on a file and on every symbolic link that leads to it."""
 
-        def find(names: Sequence[str]) -> Stored:
+        def find(names: Sequence[str]) -> NodeRow:
             found = self._tree.find(names) if self._tree.has(names) else None
             if found is None or not found.is_folder:
                 self._need(asker, Right.READ, names[:-1], path)
-            return found or self._tree.need(names)  # which says what is missing
+            return found or self._tree.need(names)  # raises for the missing component
 
         names, _ = symlinks.follow(find, split_path(path))
         self._need(asker, Right.READ, names, path)
 
     def _rename(self, change: wire.Rename, asker: journal.Asker) -> None:
-        """What is moved leaves one folder, and comes to be in another."""
+        """Require the change permission in both the source and the target folder."""
         for path in (change.source, change.target):
             names = split_path(path)
             self._need(asker, Right.CHANGE, names[:-1], join_path(names))
@@ -164,13 +169,13 @@ class Demands:
         self._discard(change.path, asker)
 
     def _restore_trash(self, change: wire.RestoreTrash, asker: journal.Asker) -> None:
-        """As a move from where it was. It is found by a number, which anybody may guess."""
+        """Check a restore like a move from the original folder. Trash ids can be guessed."""
         node, path = self._trash.find(change.trash_id)
         if right_at(self._database, asker, node.id) < Right.READ:
             raise no_such_trash(change.trash_id)
-        folder = thrown_from(self._database, node.id)
+        folder = original_folder(self._database, node.id)
         if right_at(self._database, asker, folder) < Right.CHANGE:
-            raise refusal(asker, Right.CHANGE, path)
+            raise permission_denied(asker, Right.CHANGE, path)
         names = split_path(change.target or path)
         self._need(asker, Right.CHANGE, names[:-1], join_path(names))
 
@@ -179,7 +184,7 @@ class Demands:
         self._need(asker, Right.MANAGE, names, join_path(names))
 
     def _add_share(self, change: access.AddShare, asker: journal.Asker) -> None:
-        """It lets others in, as a grant does."""
+        """Require the manage permission: like a grant, a share link gives others access."""
         names = split_path(change.path)
         self._need(asker, Right.MANAGE, names, join_path(names))
 

@@ -1,12 +1,12 @@
-"""Certificates that open nothing any more, as the log has them.
+"""The certificate revocation list.
 
-What may be revoked is decided here, so that no two revocations, however close, together leave a
-grid that nobody can operate or that has lost what it holds:
+The state machine decides what may be revoked, so that even concurrent revocations cannot lock out
+all operators or lose data:
 
-- Whoever revokes stays: nobody revokes a certificate of the own name, or with one that was revoked.
-  So there is always an operator left.
-- A head is revoked once it has no vote, and never takes a majority with it.
-- A chunk server is revoked once it was drained, or where the operator says that it is lost.
+- An operator cannot revoke their own name, or use a revoked certificate to revoke another. At least
+  one operator therefore remains.
+- A head can be revoked only after it has lost its vote, so the quorum is never affected.
+- A chunk server can be revoked only after it is drained, or if the operator declares it lost.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 
 MAX_REVOKED = 10_000
-"""Every node has the list, and asks for it as one frame."""
+"""The most revoked names. Every node fetches the whole list in one frame."""
 
 NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}")
-"""As certificates have them (:mod:`filegrid.net.pki.certificates`)."""
+"""The syntax of a name in a certificate (:mod:`filegrid.net.pki.certificates`)."""
 
 _LIST = "SELECT name, until FROM revoked ORDER BY name"
 _COUNT = "SELECT count(*) FROM revoked"
@@ -46,35 +46,35 @@ _WAS_SEEN = """SELECT 1 FROM sessions WHERE client = ?1
 
 
 def revocations(database: sqlite3.Connection) -> list[wire.Revocation]:
-    """All of them, in the order of the names."""
+    """Return all revocations, sorted by name."""
     rows = database.execute(_LIST)
     return [wire.Revocation(name=name, until=until) for name, until in rows]
 
 
 def is_known(database: sqlite3.Connection, name: str) -> bool:
-    """Whether a node or a client of this name has left something here, or is invited."""
+    """Return whether a name belongs to a known session, server, head or invitation."""
     return database.execute(_WAS_SEEN, (name,)).fetchone() is not None
 
 
-def remember(
+def merge_revocations(
     database: sqlite3.Connection, found: Iterable[wire.Revocation], nodes: Iterable[str]
 ) -> None:
-    """Add what the chunk servers of an earlier lineage still know to a state that is restored: it
-    may be from before.
+    """Merge the revocations found on chunk servers into a restored state, which may predate them.
 
-    :param nodes: of the new grid. They have the certificates that they had, and one that was taken
-        out of the old grid, or given up for lost, belongs to this one.
+    :param nodes: the nodes of the new grid, whose revocations are cleared. They keep their
+        certificates, even if the old grid had removed them or declared them lost.
     """
     for one in found:
         known = database.execute(_UNTIL, (one.name,)).fetchone()
-        if known is None or known[0] < one.until:  # after the state, and so after all links in it
+        # revoked after the backup, and so after its links
+        if known is None or known[0] < one.until:
             shares.revoke(database, one.name)
         database.execute(_REMEMBER, (one.name, one.until))
     database.executemany(_FORGET, [(name,) for name in nodes])
 
 
-class Revoking:
-    """The command; :mod:`filegrid.head.state.commands` says what holds for them all."""
+class RevocationCommands:
+    """The handler of the log command that revokes certificates."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class Revoking:
         self._end_session = end_session
 
     def revoke(self, change: wire.Revoke, entry: journal.Entry) -> journal.Outcome:
-        self._need_allowed(change, entry.command.asked_by)
+        self._check_allowed(change, entry.command.asked_by)
         issued_now = entry.command.wall_ms // 1000 - VALID_BEFORE_SECONDS
         invitations.revoke(self._database, change.name)
         shares.revoke(self._database, change.name)
@@ -97,43 +97,43 @@ class Revoking:
             return journal.Outcome(count=0)
         self._database.execute(_SET, (change.name, until))
         self._registers.now.revocations += 1
-        tickets.end_all(self._database)  # also what gateways have for him, or for his links
-        # From here on the log takes nothing of theirs, also what they sent before.
+        tickets.invalidate_all(self._database)  # including gateways' tickets for this name
+        # Ending the sessions also rejects the commands that this name has already sent.
         for (session,) in self._database.execute(_SESSIONS, (change.name,)).fetchall():
             self._end_session(SessionId(session))
         return journal.Outcome(count=1)
 
-    def _need_allowed(self, change: wire.Revoke, asker: journal.Asker) -> None:
+    def _check_allowed(self, change: wire.Revoke, asker: journal.Asker) -> None:
         name = change.name
         if not NAME.fullmatch(name):
-            raise InvalidRequest("no certificate has such a name", repr(name[:64]))
+            raise InvalidRequest("this is not a valid certificate name", repr(name[:64]))
         if name == asker.name:
             raise InvalidRequest(
-                "this is the name of your own certificate, and somebody has to be left",
+                "you cannot revoke your own certificate",
                 name,
-                advice="issue another operator's, and revoke this one with that",
+                advice="issue another operator certificate, and use it to revoke this one",
             )
         until = self._until(asker.name)
         if until is not None and change.asked_from <= until:
             raise NotPermitted(f"the certificate of {asker.name} was revoked")
         if self._is(_HAS_VOTE, name):
             raise InvalidRequest(
-                "this head has a vote",
+                "cannot revoke a head that still has a vote",
                 name,
-                advice=f"take it away first: filegrid heads remove {name}",
+                advice=f"remove it first with: filegrid heads remove {name}",
             )
         if not change.lose_server and self._is(_HOLDS, name, journal.STANDING_DRAINED):
             raise InvalidRequest(
-                "this chunk server may hold what no other has",
+                "this chunk server may hold the only replica of some chunks",
                 name,
-                advice=f"empty it first with 'filegrid drain {name}', or give it up with"
-                " --lose-server: see 'filegrid whatif'",
+                advice=f"drain it first with 'filegrid drain {name}', or declare it lost with "
+                "--lose-server (see 'filegrid whatif')",
             )
         if self._until(name) is None and self._count() >= MAX_REVOKED:
             raise InvalidRequest(
-                f"{MAX_REVOKED} names are revoked, and no more can be",
+                f"the limit of {MAX_REVOKED} revoked names has been reached",
                 name,
-                advice="give the grid a new authority, and everybody a certificate of it",
+                advice="create a new certificate authority and reissue all certificates",
             )
 
     def _until(self, name: str) -> int | None:

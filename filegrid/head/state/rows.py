@@ -1,8 +1,8 @@
-"""Many rows in one statement.
+"""Read and write many SQLite rows per statement.
 
-Python lets go of its lock around every step of SQLite, and then waits for its turn to go on: beside
-a busy reactor that costs far more than the row. So what a group of entries needs is read, and
-written, in as few steps as can be.
+Python releases the GIL around every SQLite step, and with a busy reactor, reacquiring it costs far
+more than the row does. The rows for a group of entries are therefore read and written in as few
+steps as possible.
 """
 
 from __future__ import annotations
@@ -15,34 +15,34 @@ from typing import Any, TypeAlias
 
 Row: TypeAlias = tuple[Any, ...]
 
-# As they are. Without this Python's module looks for another form of every value that is bytes, and
-# makes an exception where it finds none: that takes longer than to write the value.
-sqlite3.register_adapter(bytes, getattr(bytes, "__bytes__", bytes))  # Python 3.10 has only the type
+# Bind bytes unchanged. Otherwise sqlite3 searches for an adapter for every bytes value and raises
+# an exception internally, which takes longer than writing the value.
+sqlite3.register_adapter(bytes, getattr(bytes, "__bytes__", bytes))  # no __bytes__ in Python 3.10
 
 MAX_ROWS = 64
-"""In one statement: more save little, and a connection keeps few statements prepared."""
+"""The most rows per statement. More saves little, and the prepared statement cache is small."""
 
 MAX_VARIABLES = 999
-"""In one statement: SQLite before 3.32 refuses more."""
+"""The most variables per statement, which is the limit of SQLite before 3.32."""
 
 ROWS = "(ROWS)"
-"""Stands in a statement for its rows: ``VALUES (ROWS)``, or ``IN (ROWS)``."""
+"""The placeholder for a statement's rows: ``VALUES (ROWS)`` or ``IN (ROWS)``."""
 
 
 def write_rows(database: sqlite3.Connection, statement: str, rows: Sequence[Row]) -> None:
     """Run the statement for all rows."""
-    for part in _parts(rows):
-        database.execute(_over(statement, len(part), len(part[0])), _flat(part))
+    for batch in _batches(rows):
+        database.execute(_expand(statement, len(batch), len(batch[0])), _flat(batch))
 
 
 def read_rows(database: sqlite3.Connection, statement: str, keys: Sequence[Row]) -> Iterator[Row]:
-    """What the statement gives for all keys."""
-    for part in _parts(keys):
-        yield from database.execute(_over(statement, len(part), len(part[0])), _flat(part))
+    """Yield the statement's results for all keys."""
+    for batch in _batches(keys):
+        yield from database.execute(_expand(statement, len(batch), len(batch[0])), _flat(batch))
 
 
-def _parts(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
-    """Pieces whose lengths are powers of two, so that a few prepared statements serve them all."""
+def _batches(rows: Sequence[Row]) -> Iterator[Sequence[Row]]:
+    """Split rows into batches sized in powers of two, so that few prepared statements suffice."""
     start = 0
     while left := len(rows) - start:
         size = 1 << min(left, MAX_ROWS, MAX_VARIABLES // len(rows[0])).bit_length() - 1
@@ -55,7 +55,7 @@ def _flat(rows: Sequence[Row]) -> list[Any]:
 
 
 @lru_cache(maxsize=256)
-def _over(statement: str, count: int, width: int) -> str:
+def _expand(statement: str, count: int, width: int) -> str:
     row = ", ".join("?" * width)
     if width > 1 or "VALUES (ROWS)" in statement:
         row = f"({row})"

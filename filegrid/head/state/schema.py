@@ -1,7 +1,7 @@
-"""The tables of the namespace, and the numbers that are kept beside them.
+"""The SQLite schema of the namespace, and its scalar registers.
 
-All of it is derived from the log: it may be rolled forward from there, and holds nothing that the
-log did not say (R8). Names and unique ids are BLOBs, so that SQLite orders them byte by byte.
+The whole state is derived from the log and can be rolled forward from it (R8). Names and unique ids
+are BLOBs, so that SQLite sorts them bytewise.
 """
 
 from __future__ import annotations
@@ -16,29 +16,31 @@ from filegrid.head.state.rows import write_rows
 from filegrid.levels import Level
 
 SCHEMA_VERSION = STATE_OF_FIRST_LEVEL
-"""In the database's user_version, at the log's first level (:mod:`filegrid.levels`); each later
-level adds one, so that a release that does not know it refuses the state by name (R24)."""
+"""The database's user_version at the log's first level (:mod:`filegrid.levels`). Each later level
+adds one, so a release that does not support the level rejects the state (R24).
+"""
 
 OLDEST_VERSION = 3
-"""An older one is refused too; those since then are brought up to date."""
+"""The oldest schema version that can be migrated. Older databases are rejected."""
 
 MAX_INTEGER = 2**63 - 1
-"""SQLite's integers end here; a larger number from the wire is refused before it gets there."""
+"""SQLite's largest integer. Larger numbers in requests are rejected before they are bound."""
 
 FILE = 1
 FOLDER = 2
-"""The kinds of nodes; values of wire.NodeKind."""
+"""The kinds of nodes, which are the values of wire.NodeKind."""
 
 ROOT = 1
 TRASH = 2
-"""The two nodes that are always there. What is in the trash hangs below the second."""
+"""The ids of the two permanent nodes. Trashed nodes are children of `TRASH`."""
 
 BACKUPS = b"\x01"
-"""The name, beside the root's, of the folder of the backups that the grid keeps in itself; it is
-made with the first one, and is below no path."""
+"""The name of the folder for the grid's own metadata backups. It is a sibling of the root, so no
+path reaches it, and it is created with the first backup.
+"""
 
 _TABLES = (
-    # A tree by parent and name: moving or removing a whole folder changes one row.
+    # Keyed by parent and name, so moving or removing a whole folder changes one row.
     """CREATE TABLE nodes (
         parent INTEGER NOT NULL,
         name BLOB NOT NULL,
@@ -50,7 +52,7 @@ _TABLES = (
         PRIMARY KEY (parent, name)
     ) WITHOUT ROWID""",
     "CREATE UNIQUE INDEX nodes_by_id ON nodes (id)",
-    # What lies below a folder, at any depth.
+    # The recursive totals of each folder.
     """CREATE TABLE folders (
         id INTEGER PRIMARY KEY,
         files INTEGER NOT NULL,
@@ -66,8 +68,8 @@ _TABLES = (
         chunk_count INTEGER NOT NULL,
         asked INTEGER NOT NULL  -- 1: its writer asked for the replication, policies do not count
     ) WITHOUT ROWID""",
-    # An append inherits chunks: one chunk may be in several contents. A chunk that is made of parts
-    # has no id, and its parts are rows behind those of all chunks: see parts.py.
+    # An append inherits chunks, so one chunk can belong to several contents. A chunk that consists
+    # of extents has no id, and its extents have rows of their own: see extents.py.
     """CREATE TABLE chunks (
         content_id BLOB NOT NULL,
         position INTEGER NOT NULL,
@@ -77,10 +79,10 @@ _TABLES = (
         PRIMARY KEY (content_id, position)
     ) WITHOUT ROWID""",
     "CREATE INDEX chunks_by_id ON chunks (chunk_id)",
-    # Contents whose chunks were announced and that are not published yet.
+    # Contents whose chunks have been staged but not yet published.
     "CREATE TABLE staged (content_id BLOB PRIMARY KEY) WITHOUT ROWID",
-    # Chunks that no content names any more. Collected ones are remembered while their session
-    # lives, so that it cannot publish them again (R14).
+    # Unreferenced chunks. A garbage-collected chunk keeps its row as a tombstone while its session
+    # is alive, so that the session cannot publish it again (R14).
     """CREATE TABLE released (
         chunk_id BLOB PRIMARY KEY,
         released_ms INTEGER NOT NULL,
@@ -90,7 +92,7 @@ _TABLES = (
     ) WITHOUT ROWID""",
     """CREATE INDEX released_by_time ON released (released_ms, chunk_id, length, digest)
         WHERE collected = 0""",
-    # Times in it are log time, except removed_ms, which is for people.
+    # due_ms is log time; removed_ms is wall time, for display.
     """CREATE TABLE trash (
         due_ms INTEGER NOT NULL,
         node INTEGER NOT NULL,
@@ -99,7 +101,7 @@ _TABLES = (
         PRIMARY KEY (due_ms, node)
     ) WITHOUT ROWID""",
     "CREATE UNIQUE INDEX trash_by_node ON trash (node)",
-    # See policies.py. NULL: nothing is said.
+    # See policies.py. NULL means not set.
     """CREATE TABLE policies (
         folder INTEGER PRIMARY KEY,
         replication INTEGER,
@@ -112,7 +114,7 @@ _TABLES = (
         folder INTEGER PRIMARY KEY,
         after BLOB NOT NULL
     )""",
-    # What came to pass, the last of it; see events.py.
+    # The event log; see events.py.
     """CREATE TABLE events (
         number INTEGER PRIMARY KEY,
         node TEXT NOT NULL,
@@ -144,7 +146,7 @@ _TABLES = (
         name TEXT PRIMARY KEY,
         incarnation BLOB NOT NULL
     ) WITHOUT ROWID""",
-    # What operators said of heads; see membership.py.
+    # The heads that operators added or removed; see membership.py.
     """CREATE TABLE heads (
         name TEXT PRIMARY KEY,
         address TEXT NOT NULL,
@@ -157,12 +159,12 @@ _TABLES = (
 )
 
 _LATER_TABLES: tuple[str, ...] = (
-    # What owners say of nodes, as wire.Attributes; most old files have none.
+    # Serialized wire.Attributes. Most old files have none.
     """CREATE TABLE IF NOT EXISTS attributes (
         node INTEGER PRIMARY KEY,
         attributes BLOB NOT NULL
     )""",
-    # See joining.py. One row at most, a wire.Delegate.
+    # See invitations.py. At most one row, a wire.Delegate.
     "CREATE TABLE IF NOT EXISTS delegates (id INTEGER PRIMARY KEY, delegate BLOB NOT NULL)",
     """CREATE TABLE IF NOT EXISTS invitations (
         id BLOB PRIMARY KEY,
@@ -172,7 +174,7 @@ _LATER_TABLES: tuple[str, ...] = (
         public_key BLOB NOT NULL,
         asked_by TEXT NOT NULL
     ) WITHOUT ROWID""",
-    # See rights.py.
+    # See grants.py.
     """CREATE TABLE IF NOT EXISTS grants (
         folder INTEGER NOT NULL,
         who TEXT NOT NULL,
@@ -180,28 +182,28 @@ _LATER_TABLES: tuple[str, ...] = (
         PRIMARY KEY (folder, who)
     ) WITHOUT ROWID""",
     "CREATE INDEX IF NOT EXISTS grants_by_who ON grants (who)",
-    # In which folder it was, of what is in the trash: noted where anything is granted.
+    # The original folder of each trashed node, recorded only while the grid has grants.
     """CREATE TABLE IF NOT EXISTS thrown_from (
         node INTEGER PRIMARY KEY,
         folder INTEGER NOT NULL
     )""",
-    # See revoking.py.
+    # See revocations.py.
     """CREATE TABLE IF NOT EXISTS revoked (
         name TEXT PRIMARY KEY,
         until INTEGER NOT NULL  -- seconds since 1970
     ) WITHOUT ROWID""",
-    # One row at most: wire.TicketKeys, and when their period began, in log time.
+    # At most one row: wire.TicketKeys, and the log time at which their period began.
     """CREATE TABLE IF NOT EXISTS tickets (
         id INTEGER PRIMARY KEY,
         keys BLOB NOT NULL,
         begun_ms INTEGER NOT NULL
     )""",
-    # Who changed what, the last of it; see history.py.
+    # The audit log; see audit_log.py.
     """CREATE TABLE IF NOT EXISTS changes (
         number INTEGER PRIMARY KEY,
         change BLOB NOT NULL
     )""",
-    # See access_keys.py. used_ms: the hour, or 0.
+    # See access_keys.py. used_ms is the hour of last use, or 0.
     """CREATE TABLE IF NOT EXISTS access_keys (
         name TEXT PRIMARY KEY,
         access_key TEXT NOT NULL UNIQUE,
@@ -233,57 +235,61 @@ _LATER_TABLES: tuple[str, ...] = (
         PRIMARY KEY (content_id, position)
     ) WITHOUT ROWID""",
 )
-"""What later levels need: ``CREATE TABLE IF NOT EXISTS``, made when a state is opened. They stay
-empty until the log has their level, so that a head can go back to its last release until then: it
-neither sees nor sends them. A table of `_TABLES` never gets another column, as older releases write
-whole rows: what is new about a row goes into a table of its own, by the same key."""
+"""The tables of later levels, created if necessary whenever a state is opened.
 
-SECRET = ("delegates", "tickets", "secrets")
-"""Tables that are in no backup: those lie on chunk servers and in people's files. What is missing
-after a restore is made anew."""
+They stay empty until the log reaches their level, so until then a head can be downgraded: the older
+release neither reads nor sends them. Never add a column to a table in `_TABLES`, because older
+releases write whole rows. Add a new table with the same key instead.
+"""
 
-_SINCE = {
+SECRET_TABLES = ("delegates", "tickets", "secrets")
+"""The tables omitted from backups, which are stored on chunk servers and in users' files. Their
+contents are created again after a restore.
+"""
+
+_MIGRATIONS = {
     4: next(table for table in _TABLES if table.startswith("CREATE TABLE heads")),
     5: "ALTER TABLE sessions ADD COLUMN ended_below INTEGER NOT NULL DEFAULT 0",
 }
-"""What each version has that the one before it had not."""
+"""The migration that upgrades the previous schema version to each version."""
 
 _READ_META = "SELECT key, value FROM meta"
 _WRITE_META = "INSERT OR REPLACE INTO meta VALUES (ROWS)"
 
 
 def open_schema(database: sqlite3.Connection, *, writable: bool = True) -> None:
-    """Make the tables where there are none, and set the connection up.
+    """Configure the connection, and create or migrate the tables if necessary.
 
-    :raises UnsupportedVersion: for the tables of another release.
+    :raises UnsupportedVersion: if this release cannot read the schema version.
     """
-    database.isolation_level = None  # transactions begin where we say so
+    database.isolation_level = None  # begin transactions explicitly
     if writable:
-        # NORMAL may lose the last commits at a power failure, never the database itself: the
-        # log has them (R8).
+        # On power failure NORMAL can lose the last commits, which the log still has, but never
+        # corrupts the database (R8).
         database.execute("PRAGMA journal_mode = WAL")
         database.execute("PRAGMA synchronous = NORMAL")
-        # SQLite would keep to itself that a sync failed, and go on: see Namespace.apply.
+        # An automatic checkpoint would ignore a failed sync; see Namespace.write_back.
         database.execute("PRAGMA wal_autocheckpoint = 0")
-        # What was secret is not to stay in free space, which backups copy too.
+        # Deleted secrets must not remain in free pages, which backups also copy.
         database.execute("PRAGMA secure_delete = FAST")
-    database.execute("PRAGMA cache_size = -32768")  # 32 MiB, twice
+    database.execute("PRAGMA cache_size = -32768")  # 32 MiB for each of two connections
     (version,) = database.execute("PRAGMA user_version").fetchone()
     if version == 0 and writable:
         if database.execute("SELECT 1 FROM sqlite_master").fetchone():
-            raise sqlite3.DatabaseError("it has tables, and no version")
-        _new().backup(database)  # in the place of all that is there
+            raise sqlite3.DatabaseError("the database has tables but no schema version")
+        _template().backup(database)  # overwrites the whole database
         version = SCHEMA_VERSION
     elif OLDEST_VERSION <= version < SCHEMA_VERSION and writable:
         database.execute("BEGIN IMMEDIATE")
         with database:
             for later in range(version + 1, SCHEMA_VERSION + 1):
-                database.execute(_SINCE[later])
+                database.execute(_MIGRATIONS[later])
             database.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
         version = SCHEMA_VERSION
     if not SCHEMA_VERSION <= version <= STATE.newest:
         raise UnsupportedVersion(
-            f"the namespace has version {version}, and this release reads {STATE.newest}",
+            f"the namespace has schema version {version}, but this release reads version "
+            f"{STATE.newest}",
             advice="run the release that wrote it, or a later one",
         )
     if writable:
@@ -292,9 +298,10 @@ def open_schema(database: sqlite3.Connection, *, writable: bool = True) -> None:
 
 
 @cache
-def _new() -> sqlite3.Connection:
-    """A state of which nothing is known yet. A copy takes a tenth of the time that its tables do:
-    simulations open many."""
+def _template() -> sqlite3.Connection:
+    """Return an empty template database. Copying it is ten times faster than creating the tables,
+    which matters in simulations.
+    """
     database = sqlite3.connect(":memory:", check_same_thread=False)
     for statement in (*_TABLES, *_LATER_TABLES):
         database.execute(statement)
@@ -304,17 +311,17 @@ def _new() -> sqlite3.Connection:
 
 
 def set_level(database: sqlite3.Connection, level: int) -> None:
-    """Have releases that do not know this level refuse the state; in the caller's transaction."""
+    """Record the level in the caller's transaction, so that older releases reject the state."""
     database.execute(f"PRAGMA user_version = {SCHEMA_VERSION + level - Level.FIRST}")
 
 
 @dataclass(slots=True, kw_only=True)
 class Registers:
-    """The numbers of the namespace that are not rows of their own."""
+    """The scalar values of the namespace, stored in the `meta` table."""
 
     grid_id: str = ""
     founding: str = ""
-    """Random, in hexadecimal digits: which creation of the grid this is (R1)."""
+    """A random hexadecimal id that distinguishes this creation of the grid from others (R1)."""
     lineage: int = 0
     applied_epoch: int = 0
     applied_index: int = 0
@@ -322,23 +329,23 @@ class Registers:
     last_node: int = TRASH
     last_session: int = 0
     forgotten_lineage: int = 0
-    """What this and earlier lineages made and no file names may be collected: a person said so."""
+    """The last lineage whose unknown chunks an operator has allowed to be garbage-collected."""
     chunks: int = 0
-    """Different chunks that published contents name, those in the trash with them."""
+    """The number of distinct chunks in published contents, including the trash."""
     level: int = Level.FIRST
-    """Of the log, up to the applied entry."""
+    """The log's feature level as of the last applied entry."""
     revocations: int = 0
-    """How often the list of revoked certificates has changed."""
+    """The number of changes to the certificate revocation list."""
     inline_contents: int = 0
     inline_bytes: int = 0
-    """Of chunks whose bytes are here, and on no chunk server yet."""
+    """The number and total size of unflushed inline chunks."""
 
 
 _REGISTERS = tuple(field.name for field in fields(Registers))
 
 
 class RegisterFile:
-    """Keeps :class:`Registers` in the database, in the transaction that changed them."""
+    """The current :class:`Registers`, saved in the same transaction that changes them."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
@@ -347,7 +354,7 @@ class RegisterFile:
         self.load()
 
     def load(self) -> None:
-        """Back to what was last committed."""
+        """Reload the last committed values."""
         self.now = read_registers(self._database)
         self._saved = dict(self._database.execute(_READ_META))
 

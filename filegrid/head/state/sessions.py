@@ -1,4 +1,4 @@
-"""Client sessions: leases in log time, and what was answered to whom."""
+"""Client sessions: leases in log time, and the recorded results that make retries idempotent."""
 
 from __future__ import annotations
 
@@ -13,17 +13,18 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 
 SESSION_LEASE_MS = 10 * 60 * 1000
-"""Log time for which a session lives without being renewed. Shorter, and a client that is cut off
-for a while loses its uploads; longer, and what dead clients uploaded fills the disks."""
+"""The log time for which a session survives without renewal. A shorter lease would abort the
+uploads of briefly disconnected clients; a longer one would let abandoned uploads fill disks.
+"""
 
 MAX_LINEAGE = 2**15 - 1
-"""So that a session id, lineage << 48 | counter, stays a positive integer for SQLite."""
+"""The highest lineage for which a session id, lineage << 48 | counter, is positive in SQLite."""
 
 MAX_KNOWN = 10_000
-"""Sessions kept in memory, some 3 MiB; above that number they are read anew."""
+"""The most sessions cached in memory, about 3 MiB. Above this the cache is cleared."""
 
 MAX_UNANSWERED = 16_384
-"""How many results of one session are kept at most, whatever its client says it still needs."""
+"""The most results kept per session, even if the client has not acknowledged them."""
 
 _COUNTER_BITS = 48
 
@@ -42,9 +43,9 @@ _DROP_RESULTS = "DELETE FROM results WHERE session = ?"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Session:
-    """A session that lives.
+    """A live session.
 
-    :ivar ended_below: what it numbered lower than this it publishes no more: those uploads ended.
+    :ivar ended_below: uploads with lower numbers have ended and can no longer be published.
     """
 
     id: SessionId
@@ -54,16 +55,16 @@ class Session:
     ended_below: int
 
     def may_publish(self, unique: bytes) -> bool:
-        """Whether a change may still come that names this chunk or content of ours (R14)."""
+        """Return whether this session can still publish a chunk or content id (R14)."""
         return unique >= unique_id(self.id, self.ended_below)
 
     def is_due(self, log_time_ms: int) -> bool:
-        """Whether its lease has run out; it lives until the log says that it ended."""
+        """Return whether the lease has expired. The session lives until a log entry ends it."""
         return log_time_ms - self.renewed_ms > SESSION_LEASE_MS
 
 
 def all_sessions(database: sqlite3.Connection) -> list[SessionId]:
-    """Those that have not ended."""
+    """Return the ids of all live sessions."""
     return [SessionId(session) for (session,) in database.execute("SELECT id FROM sessions")]
 
 
@@ -84,14 +85,14 @@ def get_session(database: sqlite3.Connection, session: int) -> Session | None:
 
 
 def is_answered(database: sqlite3.Connection, once: wire.Once) -> bool:
-    """Whether a change was made before, and its answer is kept (R10)."""
+    """Return whether a change has already been applied and its result is recorded (R10)."""
     return database.execute(_RESULT, (once.session, once.sequence)).fetchone() is not None
 
 
 def was_opened(registers: Registers, session: SessionId) -> bool:
-    """Whether the session's birth is in this history, alive or not (R12, R14).
+    """Return whether this lineage opened a session, which may since have ended (R12, R14).
 
-    So are those of earlier lineages, once a person has said that nothing of them is needed.
+    Sessions of earlier lineages count too, once an operator has discarded their unknown chunks.
     """
     lineage, counter = lineage_of(session), session & ((1 << _COUNTER_BITS) - 1)
     if lineage != registers.lineage:
@@ -100,13 +101,16 @@ def was_opened(registers: Registers, session: SessionId) -> bool:
 
 
 def lineage_of(session: SessionId) -> int:
-    """Which history of the grid opened it (R12)."""
+    """Return the lineage in which a session was opened (R12)."""
     return session >> _COUNTER_BITS
 
 
 @dataclass(slots=True)
-class _Known:
-    """A living session in memory. :ivar last: the highest sequence whose result is kept."""
+class _CachedSession:
+    """A cached live session.
+
+    :ivar last: the highest sequence number with a recorded result.
+    """
 
     client: str
     answered_below: int
@@ -115,23 +119,25 @@ class _Known:
 
 
 class Sessions:
-    """Changes of the sessions.
+    """The state machine's session table.
 
-    Results, and which answers have arrived, are noted, and written once for all changes of a
-    group, at :meth:`flush`: a busy client says the latter anew with every change.
+    Results and acknowledgements are buffered and written once per group by :meth:`write`, because a
+    busy client sends an acknowledgement with every change.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
         self._registers = registers
-        self._known: dict[int, _Known] = {}  # outlives transactions: nobody else changes them
+        self._known: dict[
+            int, _CachedSession
+        ] = {}  # outlives transactions: this is the only writer
         self._answered: set[int] = set()
-        self._results: dict[tuple[int, int], journal.Outcome] = {}  # nobody changes them any more
+        self._results: dict[tuple[int, int], journal.Outcome] = {}  # immutable once recorded
 
     def open(self, client: str) -> SessionId:
         now = self._registers.now
         if not now.lineage:
-            raise Unavailable("the grid is not created yet")
+            raise Unavailable("the grid has not been created yet")
         now.last_session += 1
         session = SessionId(now.lineage << _COUNTER_BITS | now.last_session)
         self._database.execute(_OPEN, (session, client, now.log_time_ms))
@@ -148,7 +154,7 @@ class Sessions:
         return self._database.execute(_RENEW, values).rowcount
 
     def first_open(self, session: SessionId) -> bytes:
-        """Of a session that was admitted: no id lower than this is published any more (R14)."""
+        """Return the lowest id that an admitted session can still publish (R14)."""
         return unique_id(session, self._known[session].ended_below)
 
     def is_due(self, session: int) -> bool:
@@ -156,7 +162,7 @@ class Sessions:
         return found is not None and found.is_due(self._registers.now.log_time_ms)
 
     def may_publish(self, unique: bytes) -> bool:
-        """Whether the session that made this id lives, and may still publish it (R14)."""
+        """Return whether the session that created an id is alive and can still publish it (R14)."""
         found = get_session(self._database, session_of(unique))
         return found is not None and found.may_publish(unique)
 
@@ -167,39 +173,39 @@ class Sessions:
         self._database.execute(_DROP, (session,))
 
     def admit(self, once: wire.Once, client: str) -> journal.Outcome | None:
-        """What the change came to, where it was made before; None where it is to be made now (R10).
+        """Return the recorded outcome of a retried change, or None if the change is new (R10).
 
-        :raises OutcomeUnknown: where the session is not alive, or its client has said that it
-            has the answer.
-        :raises NotPermitted: where the session is another client's.
+        :raises OutcomeUnknown: if the session has ended, or the client already acknowledged the
+            result.
+        :raises NotPermitted: if the session belongs to another client.
         """
         session, sequence, answered_below = once.session, once.sequence, once.answered_below
-        known = self._known.get(session) or self._learn(session)
+        known = self._known.get(session) or self._load(session)
         if known is None:
             raise OutcomeUnknown(
-                "the session has ended; the change may have been applied before",
-                advice="look at the path, then open a new session",
+                "the session has ended, and the change may or may not have been applied",
+                advice="check the path, then open a new session",
             )
         if known.client != client:
             raise NotPermitted("this session belongs to another client")
         if sequence < known.answered_below:
-            raise OutcomeUnknown("the answer to this change is not kept any more")
+            raise OutcomeUnknown("the result of this change is no longer recorded")
         if sequence > MAX_INTEGER:
-            raise InvalidRequest("a sequence number out of range")
+            raise InvalidRequest("the request's sequence number is out of range")
         if sequence - max(answered_below, known.answered_below) > MAX_UNANSWERED:
-            raise InvalidRequest("too many changes whose answers are still awaited")
+            raise InvalidRequest("the session has too many unacknowledged changes")
         if min(answered_below, sequence) > known.answered_below:
             known.answered_below = min(answered_below, sequence)
             self._answered.add(session)
         if sequence > known.last:
             return None
         if (outcome := self._results.get((session, sequence))) is not None:
-            return journal.Outcome.FromString(_kept(outcome))
+            return journal.Outcome.FromString(_serialize(outcome))
         row = self._database.execute(_RESULT, (session, sequence)).fetchone()
         return None if row is None else journal.Outcome.FromString(row[0])
 
     def record(self, once: wire.Once, outcome: journal.Outcome) -> None:
-        """Keep the answer, unless the change has ended its own session."""
+        """Record a change's outcome, unless the change ended its own session."""
         session, sequence = once.session, once.sequence
         known = self._known.get(session)
         if known is not None:
@@ -207,9 +213,9 @@ class Sessions:
             self._results[session, sequence] = outcome
 
     def flush(self) -> None:
-        """Write what was noted, and drop the answers that nobody will ask for."""
+        """Write the buffered results and delete the acknowledged ones."""
         results: list[Row] = [
-            (session, sequence, _kept(outcome))
+            (session, sequence, _serialize(outcome))
             for (session, sequence), outcome in self._results.items()
             if sequence >= self._known[session].answered_below
         ]
@@ -222,29 +228,29 @@ class Sessions:
         self._answered.clear()
 
     def finish(self) -> None:
-        """The transaction ends: all is in the tables."""
+        """Write the buffers at the end of a transaction, and bound the cache."""
         self.flush()
         if len(self._known) > MAX_KNOWN:
             self._known.clear()
 
     def forget(self) -> None:
-        """After a rollback: drop what was noted, and what may not be so any more."""
+        """Discard the buffers and the cache after a rollback."""
         self._known.clear()
         self._answered.clear()
         self._results.clear()
 
-    def _learn(self, session: int) -> _Known | None:
+    def _load(self, session: int) -> _CachedSession | None:
         found = get_session(self._database, session)
         if found is None:
             return None
         last = self._database.execute(_LAST_RESULT, (session,)).fetchone()[0]
-        known = _Known(found.client, found.answered_below, found.ended_below, last or 0)
+        known = _CachedSession(found.client, found.answered_below, found.ended_below, last or 0)
         self._known[session] = known
         return known
 
 
-def _kept(outcome: journal.Outcome) -> bytes:
-    """As it is stored: which chunks came and went is no part of an answer."""
+def _serialize(outcome: journal.Outcome) -> bytes:
+    """Serialize an outcome for storage, without the chunk lists that clients never receive."""
     if outcome.released or outcome.published or outcome.wants_more:
         answer = journal.Outcome()
         answer.CopyFrom(outcome)

@@ -1,4 +1,4 @@
-"""What somebody sees of the grid who has a link, and no account."""
+"""The namespace as seen through a share link."""
 
 from __future__ import annotations
 
@@ -7,22 +7,24 @@ from functools import cached_property
 
 from filegrid.errors import GridError, NoSuchPath
 from filegrid.head.state import shares
-from filegrid.head.state.authorized_view import Sight
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.authorized_view import AuthorizedView
+from filegrid.head.state.nodes import NodeRow
 from filegrid.head.state.policies import nearest_folder
 from filegrid.head.state.shares import Share
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import MAX_FOUND_PATH_BYTES, Right, join_path, split_path
 from filegrid.protocol.wire import journal_pb2 as journal
 
 
-class SharedSight(Sight):
-    """What the link is for, and nothing else, also in a grid without grants: all other paths are
-    as if nothing were there. A folder to which one may only add looks empty."""
+class ShareView(AuthorizedView):
+    """A view of only the shared file or folder, even in a grid without grants.
+
+    All other paths appear not to exist. An upload-only folder appears empty.
+    """
 
     def __init__(
         self,
-        view: View,
+        view: NamespaceView,
         asker: journal.Asker,
         known: dict[int, Right],
         share: Share,
@@ -35,15 +37,15 @@ class SharedSight(Sight):
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         with self._view.moment():
             folder = nearest_folder(self._reads, names)
-            # A link to add files is none to read them, though among people `add` allows both.
+            # An upload link does not allow reading, although an `add` grant does.
             return shares.right_at(self._reads, self._share, folder) is right
 
     def _right_at(self, node: int) -> Right:
         right = shares.right_at(self._reads, self._share, node)
         return right if right is Right.READ else Right.NONE
 
-    def _judged_by(self, found: Stored) -> int:
-        return found.id  # of a folder only one file may be shared
+    def _permission_node(self, found: NodeRow) -> int:
+        return found.id  # a link can share a single file of a folder
 
     def _refusal(self, names: Sequence[str]) -> GridError:
         return NoSuchPath("no such file or folder", join_path(names))

@@ -1,11 +1,11 @@
-"""Links for people without an account, as the log has them.
+"""Share links, which give access to people without an account.
 
-A link opens a folder with all below it, or what has a name in a folder: so it gives the latest
-version of a file, however that is replaced, and it follows where something is renamed or moved. It
-opens no more than who made it may do there himself, at any time.
+A link refers to a folder and everything below it, or to a name in a folder. It therefore serves the
+latest version of a file, and it follows renames and moves. A link never allows more than its
+creator is currently permitted to do.
 
-Whoever has a link is known by a name that begins with `HOLDER`. The log has a hash of the token
-alone: nobody who reads it, or a backup, can open anything.
+The holder of a link is identified by a name that starts with `HOLDER`. Only the token's hash is
+stored, so reading the log or a backup gives no access.
 """
 
 from __future__ import annotations
@@ -16,19 +16,19 @@ from typing import NamedTuple
 
 from filegrid.errors import AlreadyExists, InvalidRequest, NoSuchPath, NotAFolder, NotPermitted
 from filegrid.head.state import grants, symlinks, tickets
-from filegrid.head.state.nodes import Stored, names_to
+from filegrid.head.state.nodes import NodeRow, names_to
 from filegrid.head.state.schema import FOLDER, RegisterFile
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.model import Right, join_path, split_path
 from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as values
 
 HOLDER = "@share-"
-"""No certificate and no key has such a name."""
+"""The prefix of the names of link holders, which no certificate or access key can have."""
 
 ID_BYTES = 5
-"""Of the hash, by which people name a link."""
+"""The number of bytes of the token's hash that form a link's public id."""
 
 MAX_SHARES = 10_000
 
@@ -52,10 +52,10 @@ _WAS_CALLED = "SELECT 1 FROM trash WHERE node = ? AND path = ?"
 
 
 class Share(NamedTuple):
-    """A link.
+    """A share link.
 
-    :ivar folder: the node that is shared, or in which the file `name` is.
-    :ivar ends_ms: in log time.
+    :ivar folder: the shared folder, or the folder that contains the shared file `name`.
+    :ivar ends_ms: the expiry, in log time.
     """
 
     id: str
@@ -78,7 +78,7 @@ class Share(NamedTuple):
 
     @property
     def holder(self) -> str:
-        """By which name whoever has the link is known."""
+        """The name that identifies holders of this link."""
         return HOLDER + self.id
 
 
@@ -88,9 +88,9 @@ def find(database: sqlite3.Connection, share: str) -> Share | None:
 
 
 def opened_by(database: sqlite3.Connection, token: str, log_time_ms: int) -> Share:
-    """The link that has this token.
+    """Return the share link with this token.
 
-    :raises NotPermitted: where there is none, or not any more.
+    :raises NotPermitted: if the link is unknown, revoked or expired.
     """
     token_hash = sha256(token.encode()).digest()
     share = find(database, _id_of(token_hash))
@@ -100,9 +100,9 @@ def opened_by(database: sqlite3.Connection, token: str, log_time_ms: int) -> Sha
 
 
 def held_by(database: sqlite3.Connection, asker: journal.Asker) -> Share | None:
-    """The link by which somebody asks; None where he has a name of his own.
+    """Return the share link that a caller is using, or None for an ordinary client.
 
-    :raises NotPermitted: where the link is gone.
+    :raises NotPermitted: if the link no longer exists.
     """
     if not asker.name.startswith(HOLDER):
         return None
@@ -113,8 +113,10 @@ def held_by(database: sqlite3.Connection, asker: journal.Asker) -> Share | None:
 
 
 def right_at(database: sqlite3.Connection, share: Share, node: int) -> Right:
-    """What a link lets its holders do with a node: all that it is for, or nothing, where its maker
-    may do less. As :func:`filegrid.head.state.grants.right_at`, for those who only read."""
+    """Return a link's permission on a node, or NONE if the link's creator lacks that permission.
+
+    This reads the tables directly, so any buffered changes must have been written.
+    """
     if not _is_for(database, share, node):
         return Right.NONE
     may = grants.right_at(database, share.maker, node) >= share.right
@@ -126,13 +128,13 @@ def _is_for(database: sqlite3.Connection, share: Share, node: int) -> bool:
         return database.execute(_IS_BELOW, (node, share.folder)).fetchone() is not None
     if database.execute(_IS_CALLED, (node, share.folder, share.name)).fetchone() is not None:
         return True
-    # Who has begun to read a file reads that version to its end, also where another has come.
+    # A download in progress can finish its version even if the file has been replaced.
     was_there = database.execute(_WAS_CALLED, (node, path_of(database, share)))
     return was_there.fetchone() is not None
 
 
 def path_of(database: sqlite3.Connection, share: Share) -> str:
-    """Where it leads now; empty while that is in the trash."""
+    """Return a link's current path, or "" while its folder is in the trash."""
     names = names_to(database, share.folder)
     if names is None:
         return ""
@@ -140,28 +142,30 @@ def path_of(database: sqlite3.Connection, share: Share) -> str:
 
 
 def listing(database: sqlite3.Connection, after: str, limit: int, log_time_ms: int) -> list[Share]:
-    """The next that have not ended, in the order of the ids."""
+    """Return a page of unexpired links, sorted by id."""
     return [Share(*row) for row in database.execute(_LIST, (after, log_time_ms, limit))]
 
 
 def is_seen_by(database: sqlite3.Connection, share: Share, asker: journal.Asker) -> bool:
-    """Whether somebody may know of a link, and end it: he made it, or may make such ones."""
+    """Return whether a caller may see and revoke a link, as its creator or a folder manager."""
     return share.made_by == asker.name or (
         grants.right_at(database, asker, share.folder) is Right.MANAGE
     )
 
 
 def revoke(database: sqlite3.Connection, name: str) -> None:
-    """Whose certificate or key opens nothing any more has no links, either."""
+    """Delete the links created by a name whose certificate or access key was revoked."""
     database.execute(_REVOKE, (name,))
 
 
 def no_such_share(share: str) -> NoSuchPath:
-    return NoSuchPath("there is no such link", share, advice="see 'filegrid share ls'")
+    return NoSuchPath("no such share link", share, advice="see 'filegrid share ls'")
 
 
 def _ended() -> NotPermitted:
-    return NotPermitted("this link has ended", advice="ask whoever gave it to you for another")
+    return NotPermitted(
+        "this share link has expired or was revoked", advice="ask the sender for a new link"
+    )
 
 
 def _id_of(token_hash: bytes) -> str:
@@ -169,9 +173,11 @@ def _id_of(token_hash: bytes) -> str:
 
 
 class Shares:
-    """The commands; :mod:`filegrid.head.state.commands` says what holds for them all."""
+    """The handlers of the log commands that create and revoke share links."""
 
-    def __init__(self, database: sqlite3.Connection, registers: RegisterFile, tree: Tree) -> None:
+    def __init__(
+        self, database: sqlite3.Connection, registers: RegisterFile, tree: FolderTree
+    ) -> None:
         self._database = database
         self._registers = registers
         self._tree = tree
@@ -180,20 +186,26 @@ class Shares:
         names = split_path(change.path)
         node, path = self._tree.need(names), join_path(names)
         if change.right not in _RIGHTS or len(change.token_hash) != sha256().digest_size:
-            raise InvalidRequest("a link of a kind that this release does not know", path)
+            raise InvalidRequest("this release does not support that kind of share link", path)
         if change.right == values.RIGHT_ADD and not node.is_folder:
-            raise NotAFolder("files are added to a folder, and this is a file", path)
+            raise NotAFolder("an upload link requires a folder, but this is a file", path)
         if target := symlinks.target(node):
-            raise InvalidRequest("this is a symbolic link", path, advice=f"share {target} itself")
+            raise InvalidRequest(
+                "cannot share a symbolic link", path, advice=f"share its target {target} instead"
+            )
         if not 0 < change.lasts_ms <= MAX_DAYS * 24 * 3600 * 1000:
-            raise InvalidRequest(f"a link lasts up to {MAX_DAYS} days", path)
+            raise InvalidRequest(
+                f"a share link's lifetime must be positive and at most {MAX_DAYS} days", path
+            )
         now_ms = self._registers.now.log_time_ms
         self._database.execute(_FORGET, (now_ms,))
         if self._database.execute(_COUNT).fetchone()[0] >= MAX_SHARES:
-            raise InvalidRequest(f"a grid has at most {MAX_SHARES} links", path)
+            raise InvalidRequest(f"a grid can have at most {MAX_SHARES} share links", path)
         share = _id_of(change.token_hash)
         if find(self._database, share) is not None:
-            raise AlreadyExists("there is a link with this id", share, advice="try again")
+            raise AlreadyExists(
+                "a share link with this id already exists", share, advice="try again"
+            )
         place = (node.id, b"") if node.is_folder else (node.parent, node.name)
         asker, wall_ms = entry.command.asked_by, entry.command.wall_ms
         who = (asker.name, asker.is_operator, wall_ms, now_ms + change.lasts_ms)
@@ -203,9 +215,9 @@ class Shares:
     def remove_share(self, change: wire.RemoveShare, entry: journal.Entry) -> journal.Outcome:
         if not self._database.execute(_REMOVE, (change.share,)).rowcount:
             raise no_such_share(change.share)
-        tickets.end_all(self._database)  # who reads by this link stops soon; others get new ones
+        tickets.invalidate_all(self._database)  # stop reads through this link; others renew
         return journal.Outcome(count=1)
 
-    def moved(self, file: Stored, parent: int, name: bytes) -> None:
-        """A file has another name; links to it follow."""
+    def moved(self, file: NodeRow, parent: int, name: bytes) -> None:
+        """Update the links to a file that was renamed or moved."""
         self._database.execute(_MOVE, (parent, name, file.parent, file.name))

@@ -1,9 +1,9 @@
-"""The whole state of a head as a stream of bytes, for another whose log ends before ours begins.
+"""Serialize a head's state as a snapshot, for a head that is too far behind to use the log.
 
-The stream is a sequence of pages, each four bytes of its length, big-endian, and a protobuf
-:class:`SnapshotPage`: rows of one table. It is independent of SQLite's own file format. Where the
-log is above its first level, the first page says the level: a release that does not know it takes
-nothing of the state.
+The stream is a sequence of pages. Each is a four-byte big-endian length followed by a protobuf
+:class:`SnapshotPage` with rows of one table, so the format is independent of SQLite's. Above the
+log's first level, the first page states the level, and a release that does not support it rejects
+the whole snapshot.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from filegrid.levels import RELEASES, Level, check_level_supported
 from filegrid.protocol.wire.replication_pb2 import SnapshotPage, SnapshotValue
 
 ROWS_PER_PAGE = 512
-LONG_ROWS_PER_PAGE = 32
-"""Of the contents of short files."""
+INLINE_ROWS_PER_PAGE = 32
+"""The number of rows per page for inline data, whose rows are large."""
 
 _LENGTH = struct.Struct(">I")
 
@@ -38,33 +38,33 @@ def tables(database: sqlite3.Connection) -> list[str]:
 
 @contextmanager
 def moment(database: sqlite3.Connection) -> Iterator[None]:
-    """What is read inside is of one moment, also while others write.
+    """Run a block in a read transaction, which sees one consistent state while others write.
 
-    :param database: a connection that nobody else uses.
+    :param database: a connection that no other thread is using.
     """
     database.execute("BEGIN")
     try:
         yield
     finally:
-        if database.in_transaction:  # SQLite ends it by itself where a read fails in it
+        if database.in_transaction:  # a failed read can end the transaction
             database.execute("COMMIT")
 
 
-def most_bytes(database: sqlite3.Connection) -> int:
-    """What the stream takes at most: the database has the same, and indexes."""
+def max_snapshot_bytes(database: sqlite3.Connection) -> int:
+    """Return an upper bound on the snapshot's size: the database's size, including indexes."""
     size: int = database.execute(_USED_BYTES).fetchone()[0]
     return size
 
 
 def pages(database: sqlite3.Connection) -> Iterator[bytes]:
-    """All rows of all tables. Blocks."""
+    """Yield the pages of a snapshot of all tables. This blocks."""
     level = read_registers(database).level
     if level > Level.FIRST:
         yield _page(SnapshotPage(level=level, release=RELEASES[Level(level)]))
     for table in tables(database):
         rows = database.execute(f"SELECT * FROM {table}")
-        most = LONG_ROWS_PER_PAGE if table == "inline" else ROWS_PER_PAGE
-        while found := rows.fetchmany(most):
+        page_rows = INLINE_ROWS_PER_PAGE if table == "inline" else ROWS_PER_PAGE
+        while found := rows.fetchmany(page_rows):
             page = SnapshotPage(table=table)
             for row in found:
                 page.rows.add(values=[_encode(value) for value in row])
@@ -77,11 +77,13 @@ def _page(page: SnapshotPage) -> bytes:
 
 
 def load(database: sqlite3.Connection, read: Callable[[int], bytes]) -> None:
-    """Put the state of a stream in place of what is there, in one transaction. Blocks.
+    """Replace the state with a snapshot in one transaction. This blocks.
 
-    :param read: the next so many bytes of the stream; fewer only at its end.
-    :raises IntegrityError: where it is no such stream; nothing is changed then.
-    :raises UnsupportedVersion: where it is of a level that this release does not know; likewise.
+    On any error the state is unchanged.
+
+    :param read: returns the next n bytes of the stream, and fewer only at its end.
+    :raises IntegrityError: if the stream is not a valid snapshot.
+    :raises UnsupportedVersion: if this release does not support the snapshot's level.
     """
     known, level = set(tables(database)), int(Level.FIRST)
     database.execute("BEGIN IMMEDIATE")
@@ -95,13 +97,15 @@ def load(database: sqlite3.Connection, read: Callable[[int], bytes]) -> None:
                 level = page.level
                 continue
             if page.table not in known:
-                raise IntegrityError(f"the state of another head has a table {page.table!r}")
+                raise IntegrityError(
+                    f"the snapshot from another head contains the unknown table {page.table!r}"
+                )
             rows = [[_decode(value) for value in row.values] for row in page.rows]
             places = ", ".join("?" * len(rows[0]))
             database.executemany(f"INSERT INTO {page.table} VALUES ({places})", rows)
         set_level(database, level)
     except BaseException:
-        if database.in_transaction:  # SQLite has ended it where the disk is full
+        if database.in_transaction:  # SQLite has already rolled back if the disk is full
             database.execute("ROLLBACK")
         raise
     database.execute("COMMIT")

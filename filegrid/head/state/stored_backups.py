@@ -1,10 +1,9 @@
-"""The backups of the metadata that the grid keeps in itself, as the namespace has them.
+"""Metadata backups that are stored in the grid itself.
 
-Each is a content like that of a file, so that its chunks are replicated, repaired and in the end
-collected as all others. It hangs in a folder beside the root, where no path leads: users neither
-see nor remove it, and it counts in no total. Its chunks say on disk what they are
-(:data:`filegrid.storage.backup_file.STORED_AS`), which is how a rebuild finds them without any
-head.
+Each backup is stored like a file's contents, so its chunks are replicated, repaired and
+garbage-collected like any others. It is in a sibling folder of the root that no path reaches, so
+users cannot see or remove it and no total includes it. Its chunks are labelled on disk
+(:data:`filegrid.storage.backup_file.STORED_AS`), which lets a rebuild find them without a head.
 """
 
 from __future__ import annotations
@@ -18,27 +17,25 @@ from filegrid.head.state.contents import Contents
 from filegrid.head.state.nodes import child, children
 from filegrid.head.state.schema import BACKUPS
 from filegrid.head.state.trash import Trash
-from filegrid.head.state.tree import Tree
+from filegrid.head.state.tree import FolderTree
 from filegrid.model import SessionId
 from filegrid.protocol.wire import journal_pb2 as journal
 
 MAX_KEPT = 1000
-"""More than that nobody asks for, and all are looked at with every status."""
+"""The limit on stored backups. Every status request reads all of them."""
 
 _BESIDE_ROOT = 0
-_NAME = struct.Struct(
-    ">QQ"
-)  # log time in milliseconds, index: in the order in which they were kept
+_NAME = struct.Struct(">QQ")  # log time in milliseconds and log index, so names sort by age
 _PLACE = "SELECT parent, name FROM nodes WHERE id = ?"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Kept:
-    """A backup in the grid.
+class StoredBackup:
+    """A metadata backup stored in the grid.
 
-    :ivar log_time_ms: when it was kept, in the log's own time (R9).
-    :ivar wall_ms: the same by the leader's wall clock, for people.
-    :ivar bytes: its length.
+    :ivar log_time_ms: the log time at which it was stored (R9).
+    :ivar wall_ms: the leader's wall time at that moment, for display.
+    :ivar bytes: the size of the backup.
     """
 
     log_time_ms: int
@@ -46,29 +43,31 @@ class Kept:
     bytes: int
 
 
-def kept(database: sqlite3.Connection) -> list[Kept]:
-    """All of them, the oldest first."""
+def list_backups(database: sqlite3.Connection) -> list[StoredBackup]:
+    """Return all stored backups, oldest first."""
     folder = child(database, _BESIDE_ROOT, BACKUPS)
     if folder is None:
         return []
     return [
-        Kept(log_time_ms=_NAME.unpack(one.name)[0], wall_ms=one.mtime_ms, bytes=one.size or 0)
+        StoredBackup(
+            log_time_ms=_NAME.unpack(one.name)[0], wall_ms=one.mtime_ms, bytes=one.size or 0
+        )
         for one in children(database, folder.id, limit=MAX_KEPT)
     ]
 
 
-def is_kept(database: sqlite3.Connection, node: int) -> bool:
-    """Whether this node is one of them."""
+def is_backup(database: sqlite3.Connection, node: int) -> bool:
+    """Return whether a node is a stored backup."""
     row = database.execute(_PLACE, (node,)).fetchone()
     above = database.execute(_PLACE, (row[0],)).fetchone() if row else None
     return above is not None and tuple(above) == (_BESIDE_ROOT, BACKUPS)
 
 
 class StoredBackups:
-    """Changes of what is kept, in the transaction of the caller."""
+    """The handler of the log command that stores a metadata backup."""
 
     def __init__(
-        self, database: sqlite3.Connection, tree: Tree, contents: Contents, trash: Trash
+        self, database: sqlite3.Connection, tree: FolderTree, contents: Contents, trash: Trash
     ) -> None:
         self._database = database
         self._tree = tree
@@ -76,16 +75,19 @@ class StoredBackups:
         self._trash = trash
 
     def keep(self, change: journal.KeepBackup, entry: journal.Entry) -> journal.Outcome:
-        """Add one, and let go of the oldest beyond `most`: into the trash, due at once, so that
-        they are taken apart in small steps as all that is removed.
+        """Add a backup, and remove the oldest ones beyond `change.most`.
 
-        :raises InvalidRequest: where it is not whole; then nothing has changed.
+        Old backups go to the trash with no retention, which purges them incrementally.
+
+        :raises InvalidRequest: if the backup is incomplete; nothing is changed.
         """
         content, session = change.content, SessionId(entry.command.once.session)
         if not 1 <= change.most < MAX_KEPT:
-            raise InvalidRequest(f"{change.most} backups cannot be kept")
+            raise InvalidRequest(
+                f"cannot keep {change.most} backups; the limit is 1 to {MAX_KEPT - 1}"
+            )
         if content.path or content.inherited_chunks or content.base_version:
-            raise InvalidRequest("a backup has no path, and none before it")
+            raise InvalidRequest("a metadata backup cannot have a path or a base version")
         self._contents.check_id(content.content_id, session)
         chunks = self._contents.new_chunks(content.chunks, session)
         self._contents.check_staged(content.content_id, 0, content.first_index)
@@ -108,7 +110,7 @@ class StoredBackups:
         new = self._contents.publish(
             content,
             node,
-            asked=True,  # no folder's policy says anything of it
+            asked=True,  # folder policies do not apply
             base=b"",
             chunks=chunks,
         )

@@ -1,66 +1,67 @@
-"""Symbolic links in the grid: they lead only to what is in it."""
+"""Resolve symbolic links, which can only point to paths inside the grid."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
 from filegrid.errors import GridError, NoSuchPath, NotAFolder
-from filegrid.head.state.nodes import Stored
+from filegrid.head.state.nodes import NodeRow
 from filegrid.model import join_path
 from filegrid.protocol.wire.values_pb2 import Attributes
 
 MAX_LINKS = 40
-"""On the way to one file, as on Linux: more lead in a circle."""
+"""The most symbolic links followed for one path, as on Linux. More are treated as a loop."""
 
 
-def target(node: Stored) -> str:
-    """Where a link leads; empty of everything else."""
+def target(node: NodeRow) -> str:
+    """Return the target of a symbolic link, or "" for any other node."""
     if node.attributes is None:
         return ""
     return Attributes.FromString(node.attributes).link.decode("utf-8", "replace")
 
 
 def follow(
-    need: Callable[[Sequence[str]], Stored], names: Sequence[str]
-) -> tuple[list[str], Stored]:
-    """What is at the end of `names`, and its own path, with every link on the way followed.
+    need: Callable[[Sequence[str]], NodeRow], names: Sequence[str]
+) -> tuple[list[str], NodeRow]:
+    """Resolve a path, following all symbolic links, and return its real path and node.
 
-    :param need: finds a node, or raises.
-    :raises GridError: where there are too many, or one leads out of the grid.
+    :param need: returns the node at a path, or raises.
+    :raises GridError: if there are too many links, or one points outside the grid.
     """
-    way: list[str] = []
-    ahead = list(reversed(names))
+    resolved: list[str] = []
+    remaining = list(reversed(names))
     left = MAX_LINKS
     while True:
-        while ahead and ahead[-1] != "..":
-            name = ahead.pop()
+        while remaining and remaining[-1] != "..":
+            name = remaining.pop()
             if name not in ("", "."):
-                way.append(name)
-        # Looked for at once: step by step each would begin at the root, and there may be thousands.
+                resolved.append(name)
+        # Look up the whole path at once. Each lookup starts at the root, and there may be thousands
+        # of components.
         try:
-            depth, found = len(way), need(way)
+            depth, found = len(resolved), need(resolved)
         except NotAFolder as error:
             depth = error.subject.count("/")
-            found = need(way[:depth])
+            found = need(resolved[:depth])
             if not target(found):
                 raise
         if link := target(found):
             if not left:
-                raise GridError("too many links, which may lead in a circle", join_path(names))
+                raise GridError("too many levels of symbolic links", join_path(names))
             if link.startswith("/"):
-                raise _leads_out(names)
+                raise _outside_grid(names)
             left -= 1
-            ahead += reversed(way[depth:])
-            ahead += reversed(link.split("/"))
-            del way[depth - 1 :]
-        elif not ahead:
-            return way, found
-        elif not way:
-            raise _leads_out(names)
-        else:  # ".." of a link: paths have none
-            ahead.pop()
-            way.pop()
+            remaining += reversed(resolved[depth:])
+            remaining += reversed(link.split("/"))
+            del resolved[depth - 1 :]
+        elif not remaining:
+            return resolved, found
+        elif not resolved:
+            raise _outside_grid(names)
+        else:  # ".." can only come from a link target
+            remaining.pop()
+            resolved.pop()
 
 
-def _leads_out(names: Sequence[str]) -> NoSuchPath:
-    return NoSuchPath("a link here leads out of what was stored with it", join_path(names))
+def _outside_grid(names: Sequence[str]) -> NoSuchPath:
+    return NoSuchPath("a symbolic link in this path points outside the grid", join_path(names))

@@ -1,4 +1,4 @@
-"""The secrets and the period of the tickets of chunk servers (:mod:`filegrid.auth.tickets`)."""
+"""The signing secrets and current period of chunk tickets (:mod:`filegrid.auth.tickets`)."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 
 KEPT_SECRETS = 3
-"""The one before, the one in use, and the next one."""
+"""The number of ticket secrets kept: the previous, the current and the next."""
 
 TO_END = -1
-"""Instead of the time at which a period began: all tickets are to end with it."""
+"""A marker in place of a period's start time: all tickets must expire with this period."""
 
 _FIND = "SELECT keys, begun_ms FROM tickets WHERE id = 1"
 _END = f"UPDATE tickets SET begun_ms = {TO_END}"
@@ -20,25 +20,22 @@ _SET = "INSERT OR REPLACE INTO tickets VALUES (1, ?, ?)"
 
 
 def find(database: sqlite3.Connection) -> tuple[TicketKeys, int]:
-    """What there is, and the log time at which its period began, or `TO_END`; without secrets at
-    first."""
+    """Return the ticket keys, initially empty, and their period's start in log time or `TO_END`."""
     row = database.execute(_FIND).fetchone()
     return (TicketKeys.FromString(row[0]), row[1]) if row is not None else (TicketKeys(), 0)
 
 
-def end_all(database: sqlite3.Connection) -> None:
-    """No ticket that was made so far is to serve in the next period.
+def invalidate_all(database: sqlite3.Connection) -> None:
+    """Invalidate all existing tickets from the next period on.
 
-    The leader begins that soon, once for all who lose a right at about the same time: everybody
-    else asks for new tickets then.
+    The leader starts that period soon, once for all permissions revoked at about the same time.
+    Clients that still have access then request new tickets.
     """
     database.execute(_END)
 
 
-class Tickets:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
-    all.
-    """
+class TicketCommands:
+    """The handler of the log command that starts a new ticket period."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database

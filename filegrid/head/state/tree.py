@@ -1,7 +1,6 @@
-"""The tree of names for those who change it: adding, moving and taking away nodes, and what
-folders add up to.
+"""Add, move and delete nodes of the folder tree, and maintain the folders' totals.
 
-Every function that looks raises before anything is changed; those that change cannot fail.
+Query methods raise before anything is changed. Update methods cannot fail.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from typing import TypeAlias
 
-from filegrid.head.state.nodes import WANTED, Stored, child, children, existing, follow, totals
+from filegrid.head.state.nodes import WANTED, NodeRow, child, children, existing, follow, totals
 from filegrid.head.state.rows import read_rows, write_rows
 from filegrid.head.state.schema import FILE, FOLDER, ROOT, TRASH, RegisterFile
 from filegrid.protocol.wire.values_pb2 import Publish
@@ -28,37 +27,37 @@ _DROP_SHARES = "DELETE FROM shares WHERE folder = ?"
 _ADD_TOTALS = "UPDATE folders SET files = files + ?, bytes = bytes + ? WHERE id = ?"
 
 MAX_FOLDERS = 10_000
-"""Ids of folders kept in memory, some 2 MiB; above that number they are read anew."""
+"""The most folder ids cached in memory, about 2 MiB. Above this the cache is cleared."""
 
-Place: TypeAlias = tuple[int, bytes]
-"""Where a node hangs: the id of its folder, and its name there."""
+NodeKey: TypeAlias = tuple[int, bytes]
+"""A node's key: the id of its parent folder, and its name."""
 
 
-class Tree:
-    """The tree for those who change it.
+class FolderTree:
+    """A write-back cache of the folder tree, used by the state machine.
 
-    Many changes of one group meet in the same rows: each is read once, and what became of it is
-    written once, with all others. So rows are read through here alone while a transaction lasts;
-    the table has what was changed only after :meth:`write`. Totals of folders are first noted at
-    the direct parent and carried up to the root once, at :meth:`flush`.
+    The changes in a group often touch the same rows, so each row is read once and written once, in
+    a batch. During a transaction rows must be read through this class, because the table is current
+    only after :meth:`write`. Changes to totals accumulate at the direct parent, and
+    :meth:`write_totals` propagates them to the root.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
         self._registers = registers
-        # These two outlive transactions: nobody else changes the tree.
-        self._folders: dict[Place, int] = {}
+        # These two caches outlive transactions, because this class is the tree's only writer.
+        self._folders: dict[NodeKey, int] = {}
         self._parents: dict[int, int] = {ROOT: 0}  # of folders
-        self._seen: dict[Place, Stored | None] = {}
-        self._changed: dict[Place, int] = {}  # with the id that the table has there; 0 for none
-        self._attributes: dict[int, bytes] = {}  # that the table has not yet
-        self._noted: dict[int, tuple[int, int]] = {}
+        self._seen: dict[NodeKey, NodeRow | None] = {}
+        self._changed: dict[NodeKey, int] = {}  # the id still in the table, or 0 for none
+        self._attributes: dict[int, bytes] = {}  # not written yet
+        self._deltas: dict[int, tuple[int, int]] = {}
 
-    # Looking
+    # Queries
 
     def fetch(self, paths: Iterable[Sequence[str]]) -> None:
-        """Read what is at these paths, all at once."""
-        wanted: dict[Place, None] = {}
+        """Prefetch the nodes at these paths in one batch."""
+        wanted: dict[NodeKey, None] = {}
         for names in paths:
             folder, depth = self._nearest(names[:-1])
             if names and depth == len(names) - 1:
@@ -69,41 +68,41 @@ class Tree:
             return
         self._seen.update(dict.fromkeys(wanted))
         for row in read_rows(self._database, WANTED, list(wanted)):
-            self._seen[row[0], row[1]] = Stored._make(row)
+            self._seen[row[0], row[1]] = NodeRow._make(row)
 
-    def child(self, parent: int, name: bytes) -> Stored | None:
+    def child(self, parent: int, name: bytes) -> NodeRow | None:
         place = (parent, name)
         if place not in self._seen:
             self._seen[place] = child(self._database, parent, name)
         return self._seen[place]
 
     def find_folder(self, names: Sequence[str]) -> int:
-        """As :func:`follow`."""
+        """Resolve a path to the id of a folder, or raise NoSuchPath or NotAFolder."""
         return follow(self._step, names)
 
-    def find(self, names: Sequence[str]) -> Stored | None:
-        """What is at the end of `names`; raises like :func:`follow` for all before it."""
+    def find(self, names: Sequence[str]) -> NodeRow | None:
+        """Return the node at a path, or None. Raise if its parent is missing or not a folder."""
         if not names:
             return self.child(0, b"")
         return self.child(self.find_folder(names[:-1]), names[-1].encode())
 
-    def need(self, names: Sequence[str]) -> Stored:
-        """What is at the end of `names`. :raises NoSuchPath: where nothing is."""
+    def need(self, names: Sequence[str]) -> NodeRow:
+        """Return the node at a path, or raise NoSuchPath or NotAFolder."""
         return existing(self.find(names), names)
 
     def has(self, names: Sequence[str]) -> bool:
-        """Whether there is anything at the end of `names`."""
+        """Return whether a path exists."""
         if not names:
             return True
         folder, depth = self._nearest(names[:-1])
         return depth == len(names) - 1 and self.child(folder, names[-1].encode()) is not None
 
     def nearest_folder(self, names: Sequence[str]) -> int:
-        """The deepest folder on the way along `names` that exists."""
+        """Return the deepest existing folder along a path."""
         return self._nearest(names)[0]
 
     def _nearest(self, names: Sequence[str]) -> tuple[int, int]:
-        """It, and how many of the names lead there."""
+        """Return the deepest existing folder along a path, and its depth."""
         at = ROOT
         for depth, name in enumerate(names):
             found = self._step(at, name.encode())
@@ -117,7 +116,7 @@ class Tree:
         return not children(self._database, folder, limit=1)
 
     def upwards(self, folder: int) -> Iterator[int]:
-        """A folder and those above it, up to the root or to the trash, which is not told."""
+        """Yield a folder and its ancestors up to the root, or up to but excluding the trash."""
         at = folder
         while at and at != TRASH:
             yield at
@@ -128,11 +127,11 @@ class Tree:
                 self._parents[at] = self._database.execute(_PARENT, (at,)).fetchone()[0]
             at = self._parents[at]
 
-    def weight(self, node: Stored) -> tuple[int, int]:
-        """Files and bytes of a node with all below it."""
+    def weight(self, node: NodeRow) -> tuple[int, int]:
+        """Return the number of files and bytes in a node's subtree."""
         if not node.is_folder:
             return 1, node.size or 0
-        self.flush()
+        self.write_totals()
         return totals(self._database, node.id)
 
     def _step(self, parent: int, name: bytes) -> tuple[int, bool] | None:
@@ -149,7 +148,7 @@ class Tree:
             self._folders[place] = found.id
         return found.id, found.is_folder
 
-    # Changing
+    # Updates
 
     def _new_id(self) -> int:
         self._registers.now.last_node += 1
@@ -166,7 +165,7 @@ class Tree:
     ) -> int:
         node = self._new_id()
         own = (parent, name, node, FOLDER, mtime_ms, version, None)
-        self._put(Stored(*own, None, None, None, None, None, attributes))
+        self._put(NodeRow(*own, None, None, None, None, None, attributes))
         self._note_attributes(node, attributes)
         self._database.execute(_ADD_FOLDER, (node,))
         return node
@@ -182,18 +181,18 @@ class Tree:
         mtime_ms: int,
         version: int,
         attributes: bytes | None = None,
-    ) -> Stored:
-        """A new file of this content, whose own columns and chunks are not stored here."""
+    ) -> NodeRow:
+        """Add a file node. The caller stores the rows of its content and chunks."""
         own = (parent, name, self._new_id(), FILE, mtime_ms, version, content.content_id)
         inside = (content.size, content.digest, replication, content.chunk_bytes, chunk_count)
-        node = Stored(*own, *inside, attributes)
+        node = NodeRow(*own, *inside, attributes)
         self._put(node)
         self._note_attributes(node.id, attributes)
-        self.note(parent, 1, content.size)
+        self._add_delta(parent, 1, content.size)
         return node
 
-    def set_attributes(self, node: Stored, attributes: bytes, *, version: int) -> Stored:
-        """The same node with these instead of its own; it is returned."""
+    def set_attributes(self, node: NodeRow, attributes: bytes, *, version: int) -> NodeRow:
+        """Replace a node's attributes and return the updated node."""
         new = node._replace(attributes=attributes, version=version)
         self._take(node)
         self._put(new)
@@ -204,20 +203,20 @@ class Tree:
         if attributes is not None:
             self._attributes[node] = attributes
 
-    def move(self, node: Stored, parent: int, name: bytes) -> None:
-        """Hang `node` with all below it into a free place; what is in the trash counts nowhere."""
-        files, size = self.weight(node)  # for a folder this flushes, while the old way up is there
+    def move(self, node: NodeRow, parent: int, name: bytes) -> None:
+        """Move a subtree to an unused name. Trashed nodes count towards no folder's totals."""
+        files, size = self.weight(node)  # for a folder, writes totals along the old path
         if node.parent != TRASH:
-            self.note(node.parent, -files, -size)
+            self._add_delta(node.parent, -files, -size)
         if parent != TRASH:
-            self.note(parent, files, size)
+            self._add_delta(parent, files, size)
         self._take(node)
         self._put(node._replace(parent=parent, name=name))
 
-    def drop(self, node: Stored) -> None:
-        """Take away a node that counts nowhere and has nothing below it."""
+    def drop(self, node: NodeRow) -> None:
+        """Delete a node that has no children and counts towards no totals."""
         if node.is_folder:
-            self.flush()
+            self.write_totals()
             self._database.execute(_DROP_FOLDER, (node.id,))
             self._database.execute(_DROP_POLICY, (node.id,))
             self._database.execute(_DROP_GRANTS, (node.id,))
@@ -227,13 +226,13 @@ class Tree:
         if node.attributes is not None:
             self._database.execute(_DROP_ATTRIBUTES, (node.id,))
 
-    def _take(self, node: Stored) -> None:
+    def _take(self, node: NodeRow) -> None:
         place = (node.parent, node.name)
         self._changed.setdefault(place, node.id)
         self._seen[place] = None
         self._folders.pop(place, None)
 
-    def _put(self, node: Stored) -> None:
+    def _put(self, node: NodeRow) -> None:
         place = (node.parent, node.name)
         self._changed.setdefault(place, 0)
         self._seen[place] = node
@@ -241,46 +240,46 @@ class Tree:
             self._parents[node.id] = node.parent
 
     def write(self) -> None:
-        """Bring the tables up to all changes so far."""
+        """Write the buffered nodes and attributes."""
         attributes, self._attributes = self._attributes, {}
         write_rows(self._database, _SET_ATTRIBUTES, list(attributes.items()))
         changed, self._changed = self._changed, {}
         if not changed:
             return
         now = [self._seen[place] for place in changed]
-        # All are taken away before any is put: a node that moves has one row at any time.
+        # Delete before inserting, so that a moved node never has two rows.
         write_rows(self._database, _TAKE, [(node,) for node in changed.values() if node])
         write_rows(self._database, _ADD, [node[:7] for node in now if node is not None])
 
-    def note(self, folder: int, files: int, size: int) -> None:
-        before = self._noted.get(folder, (0, 0))
-        self._noted[folder] = (before[0] + files, before[1] + size)
+    def _add_delta(self, folder: int, files: int, size: int) -> None:
+        before = self._deltas.get(folder, (0, 0))
+        self._deltas[folder] = (before[0] + files, before[1] + size)
 
-    def flush(self) -> None:
-        """Write everything, and carry what was noted up to the root."""
+    def write_totals(self) -> None:
+        """Write the buffered nodes, and propagate changes in totals up to the root."""
         self.write()
         sums: dict[int, tuple[int, int]] = {}
-        for start, (files, size) in self._noted.items():
+        for start, (files, size) in self._deltas.items():
             for folder in self.upwards(start):
                 before = sums.get(folder, (0, 0))
                 sums[folder] = (before[0] + files, before[1] + size)
-        self._noted.clear()
+        self._deltas.clear()
         self._database.executemany(
             _ADD_TOTALS, [(files, size, folder) for folder, (files, size) in sums.items()]
         )
 
     def reread(self) -> None:
-        """Somebody changes rows beside this: write what was changed here, and read all anew."""
+        """Write the buffered nodes and drop cached rows, because other code has changed them."""
         self.write()
         self._seen.clear()
 
     def end(self) -> None:
-        """The transaction ends: all is in the tables."""
-        self.flush()
+        """Write all buffers at the end of a transaction."""
+        self.write_totals()
         self._seen.clear()
 
     def forget(self) -> None:
-        """After a rollback: drop what was noted, and what may not be so any more."""
-        for kept in (self._folders, self._seen, self._changed, self._attributes, self._noted):
+        """Discard the buffers and caches after a rollback."""
+        for kept in (self._folders, self._seen, self._changed, self._attributes, self._deltas):
             kept.clear()
         self._parents = {ROOT: 0}

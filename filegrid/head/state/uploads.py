@@ -1,4 +1,4 @@
-"""What the commands of the log do to sessions, and to chunks of theirs that no file has."""
+"""The log commands that manage sessions and unpublished or unreferenced chunks."""
 
 from __future__ import annotations
 
@@ -12,10 +12,8 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 
 
-class Uploads:
-    """Each method is a command; :mod:`filegrid.head.state.commands` says what holds for them
-    all.
-    """
+class UploadCommands:
+    """The handlers for sessions, staged chunks, extent merges, inline flushes and tombstones."""
 
     def __init__(self, sessions: Sessions, contents: Contents) -> None:
         self._sessions = sessions
@@ -36,7 +34,7 @@ class Uploads:
     def expire_sessions(
         self, change: journal.ExpireSessions, entry: journal.Entry
     ) -> journal.Outcome:
-        # One that was renewed after the command was made, but before it was applied, lives on.
+        # A session survives if it was renewed between the proposal and this command.
         due = [session for session in change.sessions if self._sessions.is_due(session)]
         for session in due:
             self.end_session(SessionId(session))
@@ -47,7 +45,7 @@ class Uploads:
         return journal.Outcome(count=1)
 
     def end_session(self, session: SessionId) -> None:
-        """Nothing of it is taken any more; what it had not published may go."""
+        """End a session, rejecting its later commands and abandoning its unpublished chunks."""
         self._contents.end_uploads(session)
         self._sessions.end(session)
 
@@ -76,7 +74,7 @@ class Uploads:
         settled = self._contents.settle(stored)
         published = [stored[place].id for place in settled]
         now = self._contents.replications({one for one, _ in settled})
-        # Of some it was changed while they were on their way.
+        # The replication of some files may have changed while the flush was in flight.
         resized = [one for one, _ in settled if now[one] != change.replication]
         return journal.Outcome(count=len(published), published=published, resized=resized)
 
@@ -86,7 +84,7 @@ class Uploads:
         count = 0
         for chunk_id in change.chunk_ids:
             if len(chunk_id) != CHUNK_ID_BYTES:
-                raise InvalidRequest("a malformed chunk id", chunk_id.hex())
+                raise InvalidRequest("the chunk id is malformed", chunk_id.hex())
         for chunk_id in change.chunk_ids:
             may_be_named = self._sessions.may_publish(chunk_id)
             count += self._contents.forget_released(chunk_id, may_be_named=may_be_named)

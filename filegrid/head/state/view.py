@@ -1,7 +1,7 @@
-"""Reading the namespace: what every question is answered from.
+"""Read-only queries on the namespace.
 
-Each method is one look at the last committed state. Where a question takes several statements
-they are of a kind that may see two states next to each other without harm, or are one transaction.
+Each method reads the last committed state. A method that runs several statements uses one
+transaction, unless seeing two different states is harmless.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from filegrid.head.state.chunks import ChunkView
 from filegrid.head.state.membership import RegisteredHead
 from filegrid.head.state.nodes import (
     WANTED,
-    Stored,
+    NodeRow,
     children,
     find_at_once,
     find_folder,
@@ -66,15 +66,15 @@ _SERVERS = "SELECT name, incarnation, rack, address, standing FROM servers ORDER
 
 
 ATTRIBUTE_BYTES = 512 * 1024
-"""Likewise in attributes, of which one node may have 12 KiB."""
+"""The size limit of the attributes in one listing. A single node can have 12 KiB."""
 
 
 Unique = TypeVar("Unique", bound=bytes)
-"""The id of a chunk or a content: it names the session that made it."""
+"""A chunk or content id, which includes the id of the session that created it."""
 
 
 class Standing(Enum):
-    """Whether a chunk server is to keep what it holds; values of journal.Standing."""
+    """The drain state of a chunk server, with the values of journal.Standing."""
 
     SERVING = journal.STANDING_SERVING
     DRAINING = journal.STANDING_DRAINING
@@ -83,7 +83,7 @@ class Standing(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RegisteredServer:
-    """A chunk server as the log has it."""
+    """A chunk server as recorded in the replicated state."""
 
     name: str
     incarnation: bytes
@@ -93,36 +93,36 @@ class RegisteredServer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Counts:
-    """What is in the namespace, known without counting."""
+class NamespaceTotals:
+    """The totals of the namespace, which are maintained incrementally."""
 
     files: int
     bytes: int
     chunks: int
-    """Different chunks, those of files in the trash with them; the other two are without it."""
+    """The number of distinct chunks. Unlike `files` and `bytes`, it includes the trash."""
 
 
-class View(ChunkView):
-    """Answers from one connection; for one thread at a time."""
+class NamespaceView(ChunkView):
+    """A read-only view of the namespace on one connection, for one thread at a time."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
-        """:raises UnsupportedVersion: where the tables are of another release, or missing."""
+        """Raise UnsupportedVersion if the tables are missing or this release cannot read them."""
         open_schema(database, writable=False)
         super().__init__(database)
 
     @property
     def is_open(self) -> bool:
-        """Whether nothing is granted, and so everybody may do everything."""
+        """Whether the grid has no grants, so that every client has full access."""
         return rights.is_open(self.reads)
 
     def grants(self) -> int:
-        """How many there are."""
+        """Return the number of grants."""
         return rights.count(self.reads)
 
-    # Names
+    # Paths
 
     def stat(self, path: str) -> wire.Node:
-        """:raises InvalidPath, NoSuchPath, NotAFolder: as they say."""
+        """Return the node at a path, or raise InvalidPath, NoSuchPath or NotAFolder."""
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         found = find_at_once(self.reads, names)
         if found is None:
@@ -131,9 +131,9 @@ class View(ChunkView):
         return found.to_wire(join_path(names))
 
     def opened(self, path: str) -> wire.Node:
-        """As :meth:`stat`, of what is read under this path: links are followed, on the way as well.
+        """Return the node at a path, following all symbolic links.
 
-        :raises GridError: where they lead in a circle, or out of the grid.
+        :raises GridError: if the links form a loop or point outside the grid.
         """
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         found = find_at_once(self.reads, names)
@@ -143,8 +143,10 @@ class View(ChunkView):
         return found.to_wire(join_path(names))
 
     def stat_many(self, paths: Sequence[str]) -> list[wire.Node | GridError]:
-        """For each what :meth:`stat` says or raises, all of one moment: every folder is found
-        once, and what is in them by few statements."""
+        """Return a node or an error for each path, all from one consistent state.
+
+        Each folder is resolved once, and the nodes are read in batches.
+        """
         wanted: dict[tuple[int, bytes], None] = {}
         places: list[tuple[int, bytes] | GridError] = []
         folders: dict[str, int | GridError] = {}
@@ -155,7 +157,7 @@ class View(ChunkView):
                 if isinstance(place, tuple):
                     wanted[place] = None
             rows = read_rows(self.reads, WANTED, list(wanted))
-            found = {(row[0], row[1]): Stored._make(row) for row in rows}
+            found = {(row[0], row[1]): NodeRow._make(row) for row in rows}
         answers: list[wire.Node | GridError] = []
         for path, place in zip(paths, places, strict=True):
             if isinstance(place, GridError):
@@ -169,9 +171,9 @@ class View(ChunkView):
     def _place(
         self, path: str, folders: dict[str, int | GridError]
     ) -> tuple[int, bytes] | GridError:
-        """The folder and name of a path; or why it has none.
+        """Return a path's parent id and name, or the error from resolving it.
 
-        :param folders: those that were looked for already.
+        :param folders: a cache of the folders resolved so far.
         """
         try:
             names = split_path(path, MAX_FOUND_PATH_BYTES)
@@ -194,11 +196,12 @@ class View(ChunkView):
     def list_folder(
         self, path: str, after: str, limit: int, *, with_totals: bool = False
     ) -> head_pb2.Listing:
-        """A page of names greater than `after`, in byte order; fewer than `limit` where their paths
-        are very long.
+        """Return a page of the names greater than `after`, in byte order.
 
-        :param with_totals: say also how much is below each.
-        :raises InvalidPath, NoSuchPath, NotAFolder: as they say.
+        The page is shorter than `limit` if the paths or attributes are very long.
+
+        :param with_totals: include the number of files and bytes below each node.
+        :raises InvalidPath, NoSuchPath, NotAFolder: if the path is not an existing folder.
         """
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         above = "".join(f"/{name}" for name in names)
@@ -222,9 +225,9 @@ class View(ChunkView):
         return listing
 
     def totals(self, path: str) -> tuple[int, int]:
-        """Files and bytes below a folder, at any depth, without looking at them; 1 of a file.
+        """Return the stored totals of files and bytes below a path. A file counts as one.
 
-        :raises InvalidPath, NoSuchPath, NotAFolder: as they say.
+        :raises InvalidPath, NoSuchPath, NotAFolder: if the path cannot be resolved.
         """
         names = split_path(path, MAX_FOUND_PATH_BYTES)
         with self.moment():
@@ -232,44 +235,46 @@ class View(ChunkView):
             return totals(self.reads, node.id) if node.is_folder else (1, node.size or 0)
 
     def policy_of(self, path: str) -> policies.Policy:
-        """What holds for a file of this path, also where its folders are to be made yet."""
+        """Return the effective policy for a file path, whose folders need not exist yet."""
         names = split_path(path)[:-1]
         with self.moment():
             return policies.effective(self.reads, policies.nearest_folder(self.reads, names))
 
-    def list_policies(self, after: int, limit: int) -> list[policies.Listed]:
-        """Folders that say something, in the order of their numbers; from after `after` on."""
+    def list_policies(self, after: int, limit: int) -> list[policies.ListedPolicy]:
+        """Return a page of the folders with policies, starting after the id `after`."""
         with self.moment():
             return policies.list_policies(self.reads, after, limit)
 
     def policies_to_apply(self) -> bool:
-        """Whether there are files that may not follow the policy of their folder yet."""
+        """Return whether some files may not match their folder's policy yet."""
         return policies.work_left(self.reads) > 0
 
-    # The rest
+    # Sessions, nodes and other tables
 
     def session(self, session: int) -> Session | None:
         return get_session(self.reads, session)
 
     def is_answered(self, once: wire.Once) -> bool:
-        """Whether this change was made before: its answer is what it came to then."""
+        """Return whether a change has already been applied and its result is recorded."""
         return is_answered(self.reads, once)
 
     def publishable(self, uniques: Iterable[Unique]) -> Iterator[Unique]:
-        """Which of these chunks or contents, that nothing names yet, a later command could name:
-        their sessions live and have not said that these uploads have ended (R14)."""
-        find = cache(self.session)  # there are few among so many chunks
+        """Yield those unpublished chunk or content ids that a later command could still publish.
+
+        That requires a live session that has not ended the upload (R14).
+        """
+        find = cache(self.session)  # many chunks share a few sessions
         for unique in uniques:
             session = find(session_of(unique))
             if session is not None and session.may_publish(unique):
                 yield unique
 
     def session_was_opened(self, session: SessionId) -> bool:
-        """Whether this history saw it being opened; what others made is never collected (R14)."""
+        """Return whether this lineage opened a session. Others' chunks are not collected (R14)."""
         return was_opened(self.registers(), session)
 
     def sessions_due(self, log_time_ms: int, limit: int = 1000) -> list[SessionId]:
-        """Sessions whose lease has run out and that nobody has ended yet."""
+        """Return the live sessions whose lease has expired."""
         rows = self.reads.execute(_DUE_SESSIONS, (log_time_ms - SESSION_LEASE_MS, limit))
         return [row[0] for row in rows]
 
@@ -286,68 +291,68 @@ class View(ChunkView):
         ]
 
     def voters(self) -> list[Member]:
-        """The heads that vote, as of the last committed configuration; none before the first."""
+        """Return the voting heads of the last committed configuration; empty before the first."""
         return [Member(name, incarnation) for name, incarnation in self.reads.execute(_VOTERS)]
 
     def heads(self) -> list[RegisteredHead]:
-        """What operators said of heads."""
+        """Return the heads that operators have added or removed."""
         return [
             RegisteredHead(name=name, address=address, wanted=bool(wanted))
             for name, address, wanted in self.reads.execute(_HEADS)
         ]
 
     def delegate(self) -> Delegate | None:
-        """What heads sign certificates with; None where no operator has delegated that."""
+        """Return the authority with which heads sign certificates, if one was delegated."""
         return invitations.delegate(self.reads)
 
-    def expected(self, invitation: bytes) -> invitations.Expected | None:
-        """For whom this invitation is."""
+    def expected(self, invitation: bytes) -> invitations.InvitationRow | None:
+        """Return the invitation with this id, if any."""
         return invitations.find(self.reads, invitation)
 
     def revocations(self) -> list[Revocation]:
-        """Whose certificates open nothing any more, in the order of the names."""
+        """Return the certificate revocations, sorted by name."""
         return revoking.revocations(self.reads)
 
     def key(self, access_key: str) -> access_keys.FoundKey | None:
-        """Whose it is."""
+        """Return the owner of an access key, or None if the key is unknown."""
         return access_keys.find(self.reads, access_key)
 
     def secret_of(self, access_key: str) -> str | None:
-        """None where there is no such key, or its secret stayed behind in a restore."""
+        """Return a key's secret, or None if the key is unknown or a restore dropped the secret."""
         return access_keys.secret_of(self.reads, access_key)
 
     def listed_keys(self) -> list[AccessKey]:
-        """All, in the order of the names; without the secrets."""
+        """Return all access keys sorted by name, without their secrets."""
         return access_keys.listing(self.reads)
 
     def opened_by(self, token: str, log_time_ms: int) -> shares.Share:
-        """As :func:`filegrid.head.state.shares.opened_by`."""
+        """Return the share link with this token, or raise NotPermitted."""
         return shares.opened_by(self.reads, token, log_time_ms)
 
     def path_of_share(self, share: shares.Share) -> str:
-        """As :func:`filegrid.head.state.shares.path_of`."""
+        """Return a share link's current path, or "" while its folder is in the trash."""
         return shares.path_of(self.reads, share)
 
     def is_known(self, name: str) -> bool:
-        """As :func:`filegrid.head.state.revocations.is_known`."""
+        """Return whether a name belongs to a known session, server, head or invitation."""
         return revoking.is_known(self.reads, name)
 
     def ticket_keys(self) -> tuple[wire.TicketKeys, int]:
-        """As :func:`filegrid.head.state.tickets.find`."""
+        """Return the ticket keys and the start of their period (see :func:`.tickets.find`)."""
         return tickets.find(self.reads)
 
-    def counts(self) -> Counts:
+    def counts(self) -> NamespaceTotals:
         with self.moment():
             files, size = totals(self.reads, ROOT)
-            return Counts(files=files, bytes=size, chunks=self.registers().chunks)
+            return NamespaceTotals(files=files, bytes=size, chunks=self.registers().chunks)
 
-    def backups(self) -> list[stored_backups.Kept]:
-        """Those that the grid keeps in itself, the oldest first."""
+    def backups(self) -> list[stored_backups.StoredBackup]:
+        """Return the metadata backups stored in the grid, oldest first."""
         with self.moment():
-            return stored_backups.kept(self.reads)
+            return stored_backups.list_backups(self.reads)
 
-    def list_trash(self, after: int, limit: int) -> list[trash.Thrown]:
-        """What can be restored, in the order of the numbers; from after `after` on."""
+    def list_trash(self, after: int, limit: int) -> list[trash.TrashEntry]:
+        """Return a page of restorable trash entries, starting after the id `after`."""
         with self.moment():
             return trash.list_trash(self.reads, after, limit, self.registers().log_time_ms)
 
@@ -355,32 +360,32 @@ class View(ChunkView):
         return trash.is_due(self.reads, log_time_ms)
 
     def last_events(self, limit: int) -> list[Event]:
-        """What the log has noted last, the oldest first."""
+        """Return the most recent events, oldest first."""
         return events.last_events(self.reads, limit)
 
     def elections(self) -> list[tuple[str, float]]:
-        """Who was elected, and when in seconds since 1970; the last of them, the oldest first."""
+        """Return recent elections as (leader, Unix time), oldest first."""
         return events.elections(self.reads)
 
     def last_event(self, node: str, kinds: Sequence[Event.Kind.ValueType]) -> Event | None:
-        """The last of a node that is of one of these kinds."""
+        """Return a node's most recent event of one of these kinds."""
         return events.last_event(self.reads, node, kinds)
 
     def last_change(self) -> int:
-        """The number of the last one that the history has."""
+        """Return the number of the last change in the audit log."""
         return audit_log.ends(self.reads)[1]
 
     def changes_after(self, number: int, limit: int, *, as_kept: bool = False) -> list[Change]:
-        """The next changes, in order.
+        """Return up to `limit` audit records after `number`, in order.
 
-        :param as_kept: also where some that came after this one are not kept any more.
-        :raises HistoryGone: otherwise.
+        :param as_kept: return the retained records even if some after `number` were trimmed.
+        :raises HistoryGone: if records were trimmed and `as_kept` is false.
         """
         with self.moment():
             if not as_kept:
-                audit_log.need_all_after(self.reads, number)
+                audit_log.check_retained(self.reads, number)
             return audit_log.changes_after(self.reads, number, limit)
 
     def registers(self) -> Registers:
-        """Grid id, lineage, the applied (epoch, index), log time."""
+        """Return the grid id, lineage, applied epoch and index, log time and other registers."""
         return read_registers(self.reads)

@@ -58,7 +58,7 @@ class Restorable(Checker):
     def _damage(self, disk: SimulatedDisk, head: Head) -> str:
         """Before all contents that only the log has."""
         journal = head._log._journal
-        needed = min(one.came_at for one in head._namespace._fresh.values())
+        needed = min(one.log_index for one in head._namespace._fresh.values())
         index = self._random.randint(journal.first_index, needed)
         segment = next(one for one in journal._segments if index <= one.last_index)
         first, offset = segment.group_with(index)

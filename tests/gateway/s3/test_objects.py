@@ -396,7 +396,7 @@ class Objects(S3Case):
     def test_emptied_bucket(self) -> None:
         """Who removed all keys can remove the bucket, whatever folders others made in it; while
         there is a key, it stays as it is."""
-        self.patch(keys_of_heads, "MAX_PASSED", 3)
+        self.patch(keys_of_heads, "MAX_SKIPPED_FOLDERS", 3)
         for number in range(8):
             self.run_(self.client.mkdir(f"/photos/a/{number}/b", parents=True))
         self.store("made/", b"")

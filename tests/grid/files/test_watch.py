@@ -124,7 +124,7 @@ class Watching(GridCase):
     def test_not_kept(self) -> None:
         """Where changes are kept no more, the error says from where to watch on."""
         self.patch(audit_log, "MAX_CHANGES", 10)
-        self.patch(audit_log, "TRIMMED", 5)
+        self.patch(audit_log, "TRIM_BATCH", 5)
         first = self.watch("/")
         for number in range(20):
             self.run_(self.client.mkdir(f"/{number}"))

@@ -13,7 +13,7 @@ from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
 from filegrid.head.state import snapshot
-from filegrid.head.state.inline import Inline
+from filegrid.head.state.inline import InlineStore
 from filegrid.model import Role
 from filegrid.protocol.wire import replication_pb2
 from tests.grid.case import GridCase, content
@@ -107,7 +107,7 @@ class CatchingUp(CatchingUpCase):
         """The leader keeps what room it has for its log, and sends its state once there is more."""
         name, leader = self.fall_behind(), self.grid.leader()
         assert leader is not None
-        self.patch(snapshot, "most_bytes", lambda _: 1_000_000)
+        self.patch(snapshot, "max_snapshot_bytes", lambda _: 1_000_000)
         disk, roomy = leader.disk, leader.disk.capacity_bytes
         disk.capacity_bytes = disk._used_bytes() + 1_500_000
         self.grid.wait(self.grid.machine(name).start())
@@ -243,7 +243,7 @@ class WithContents(CatchingUpCase):
             machine.kill()
         self.put("/a", b"short")
         logs = [self.log_of(machine.name) for machine in self.grid.heads]
-        came_at = logs[0].last_index
+        log_index = logs[0].last_index
         for machine in self.grid.heads:
             machine.disk.capacity_bytes = 2 * disk_space.RESERVE_BYTES
         self.grid.advance(3)
@@ -251,29 +251,29 @@ class WithContents(CatchingUpCase):
             self.run_(self.client.mkdir(f"/{number}"))
         self.grid.advance(1)
         self.assertEqual(self.read("/a"), b"short")
-        return logs, came_at
+        return logs, log_index
 
     def test_little_room(self) -> None:
         """On a disk that gets full the log is not kept for them."""
-        logs, came_at = self.fill_disks()
+        logs, log_index = self.fill_disks()
         self.assertFalse(any(log._journal.is_too_long for log in logs))
-        self.assertGreater(min(log._journal.first_index for log in logs), came_at)
+        self.assertGreater(min(log._journal.first_index for log in logs), log_index)
 
     def test_no_room(self) -> None:
         """Where they do not fit into the state the log keeps them, and the heads go on."""
         full = sqlite3.OperationalError("database or disk is full")
-        self.patch(Inline, "write", Mock(side_effect=full))
-        logs, came_at = self.fill_disks()
+        self.patch(InlineStore, "write", Mock(side_effect=full))
+        logs, log_index = self.fill_disks()
         self.assertEqual([log.failure for log in logs], [None] * 3)
-        self.assertLessEqual(max(log._journal.first_index for log in logs), came_at)
+        self.assertLessEqual(max(log._journal.first_index for log in logs), log_index)
 
     def test_room_for_the_log(self) -> None:
         """They are not written there either where the log might find no room beside them; nor for a
         backup."""
         self.patch(head_log, "ROOM_TIMES", disk_space.RESERVE_BYTES)
-        self.patch(Inline, "write", Mock(side_effect=AssertionError))
-        logs, came_at = self.fill_disks()
+        self.patch(InlineStore, "write", Mock(side_effect=AssertionError))
+        logs, log_index = self.fill_disks()
         self.assertEqual([log.failure for log in logs], [None] * 3)
-        self.assertLessEqual(max(log._journal.first_index for log in logs), came_at)
+        self.assertLessEqual(max(log._journal.first_index for log in logs), log_index)
         with self.assertRaises(NoSpace):
             self.run_(logs[0].whole_state().__aenter__())

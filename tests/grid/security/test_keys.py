@@ -11,7 +11,7 @@ from typing import Any
 from filegrid.auth.access_keys import Key, signing_key
 from filegrid.client.grid import GridClient
 from filegrid.errors import AlreadyExists, InvalidRequest, NoSuchPath, NotPermitted
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import Role
 from filegrid.protocol.wire import head_pb2
 from filegrid.storage.backup_file import HEADER_BYTES
@@ -162,5 +162,5 @@ class Keys(GridCase):
         self.assertNotIn(gone.secret_key.encode(), backup)
         path.write_bytes(backup[HEADER_BYTES:])
         with closing(sqlite3.connect(path)) as database:
-            (found,) = View(database).listed_keys()
+            (found,) = NamespaceView(database).listed_keys()
         self.assertEqual((found.access_key, found.has_secret), (key.access_key, False))

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.api.files import FileHandlers
 from filegrid.head.api.manifests import Manifests
-from filegrid.head.state.authorized_view import Sight
+from filegrid.head.state.authorized_view import AuthorizedView
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Role
 from filegrid.protocol.wire.head_pb2 import List, Listing, OpenFile
@@ -46,7 +46,9 @@ class Moments(SynchronousTestCase):
         """What is listed has its chunks."""
         found = []
 
-        def add_pages(caller: object, seen: Sight, request: List, listing: Listing) -> None:
+        def add_pages(
+            caller: object, seen: AuthorizedView, request: List, listing: Listing
+        ) -> None:
             self.take_apart()
             found.append(seen.manifest(listing.nodes[0].content_id, 0, 1)[0])
 
@@ -63,14 +65,14 @@ class Moments(SynchronousTestCase):
 
     def test_opened(self) -> None:
         """So has what is opened."""
-        real = Sight.opened
+        real = AuthorizedView.opened
 
-        def opened(seen: Sight, path: str) -> Node:
+        def opened(seen: AuthorizedView, path: str) -> Node:
             node = real(seen, path)
             self.take_apart()
             return node
 
-        self.patch(Sight, "opened", opened)
+        self.patch(AuthorizedView, "opened", opened)
         names = ("wholes", "settling", "hot", "tickets")
         others: Any = {name: Mock() for name in names}
         fleet = Mock()

@@ -64,7 +64,7 @@ class Recalls(SynchronousTestCase):
         self.driver.once(settle=journal.Settle(settled=[one], replication=3))
         last = self.put("/last")
         log, state = self.crashed()
-        self.assertEqual(state.count_lacking(), 1)  # the copy had the first one written
+        self.assertEqual(state.count_missing(), 1)  # the copy had the first one written
         self.assertEqual(recall(log, state), 0)
         copy = state.stat("/copy").content_id
         found = [state.data_of(one, 0) for one in (first, copy, last, removed, settled)]
@@ -73,7 +73,7 @@ class Recalls(SynchronousTestCase):
         self.assertEqual(state.checkpoint(), len(self.driver.log) - 1)  # the last is needed there
         state.complete()
         self.assertEqual(state.checkpoint(), len(self.driver.log))
-        self.assertEqual(Namespace(self.disk.database("/head/names.db")).count_lacking(), 0)
+        self.assertEqual(Namespace(self.disk.database("/head/names.db")).count_missing(), 0)
 
     def test_came_again(self) -> None:
         """A client that got no answer sends the same once more: each content counts once."""
@@ -114,9 +114,9 @@ class Recalls(SynchronousTestCase):
         self.driver.put("/long", long := self.driver.new_chunk())
         log, state = self.crashed(first=len(self.driver.log) - 1)
         self.assertEqual(recall(log, state), 1)
-        state.go_on_lacking()
-        state.give_up_lacking()
-        self.assertEqual(state.count_lacking(), 0)
+        state.add_inline_placeholders()
+        state.mark_inline_lost()
+        self.assertEqual(state.count_missing(), 0)
         (chunk,), _ = state.manifest(lost, 0, 9)
         self.assertEqual((chunk.id, chunk.length), (lost, 5))
         self.assertEqual([one.place for one in state.waiting(state.waiting_places())], [(kept, 0)])

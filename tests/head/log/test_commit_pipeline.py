@@ -19,14 +19,14 @@ from twisted.trial import unittest
 from filegrid.errors import Busy, DiskFailed, GridError, NoSpace, NoSuchPath, NotLeader, Unavailable
 from filegrid.head.log import commit_pipeline as ledger_module
 from filegrid.head.log import state_executor
-from filegrid.head.log.commit_pipeline import Ledger
+from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import GATHER_SECONDS, HeadLog
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.head.log.state_executor import LONG_TURN_SECONDS, ROOM_SECONDS, SLOW_SECONDS
 from filegrid.head.state import namespace
-from filegrid.head.state.commands import touches_few
+from filegrid.head.state.commands import is_cheap
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.view import View
+from filegrid.head.state.view import NamespaceView
 from filegrid.model import Epoch
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
@@ -39,7 +39,7 @@ class LedgerTestCase(unittest.SynchronousTestCase):
 
     def setUp(self) -> None:
         # So that tests step all that is done.
-        self.patch(state_executor, "touches_few", lambda _: False)
+        self.patch(state_executor, "is_cheap", lambda _: False)
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.make_folders("/node")
         self.clock = Clock()
@@ -66,7 +66,7 @@ class LedgerTestCase(unittest.SynchronousTestCase):
         self.majority = True
         self.log.moved = self.count
         self.successResultOf(Deferred.fromCoroutine(self.log.start()))
-        self.ledger = Ledger(runtime, self.log, epoch=Epoch(epoch), node="head-1")
+        self.ledger = CommitPipeline(runtime, self.log, epoch=Epoch(epoch), node="head-1")
         started = Deferred.fromCoroutine(self.ledger.start())
         self.clock.advance(0)
         self.successResultOf(started)
@@ -212,7 +212,7 @@ class Groups(LedgerTestCase):
 class Little(LedgerTestCase):
     def test_at_once(self) -> None:
         """What few wait for is applied without another thread, as soon as a majority has it."""
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.patch(state_executor, "MAX_AT_ONCE", 2)
         self.threads.stepped = True
         few = self.begin(self.command(1))
@@ -235,7 +235,7 @@ class Little(LedgerTestCase):
     def test_copy_given_up(self) -> None:
         """Nothing is applied beside another thread that still writes for a copy of the state, also
         where nobody waits for that any more."""
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.threads.stepped = True
         copy = Deferred.fromCoroutine(self.log.whole_state().__aenter__())
         self.threads.step("journal")  # has looked whether there is room
@@ -251,12 +251,12 @@ class Little(LedgerTestCase):
     def test_committed_together(self) -> None:
         """Who asks sees it at once; other threads, and the next start, see it soon."""
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.successResultOf(self.begin(self.command(1)))
         self.clock.advance(0.05)
         self.successResultOf(self.begin(self.command(2)))
         with contextlib.closing(self.disk.database("/node/names.db")) as database:
-            other = View(database)
+            other = NamespaceView(database)
             self.assertRaises(NoSuchPath, other.stat, "/1")
             self.clock.advance(0.05)
             self.assertEqual(other.stat("/2").path, "/2")
@@ -267,7 +267,7 @@ class Little(LedgerTestCase):
     def test_more_come(self) -> None:
         """A transaction waits for entries that are on their way, but not for long, nor after the
         last of them."""
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.majority = False
         for sequence in (1, 2, 3):
             self.begin(self.command(sequence))
@@ -276,7 +276,7 @@ class Little(LedgerTestCase):
             def written_after(index: int, seconds: float = 0) -> int:
                 self.log.commit_to(index)
                 self.clock.advance(seconds)
-                return View(database).registers().applied_index
+                return NamespaceView(database).registers().applied_index
 
             self.assertEqual(written_after(4), 3)
             self.assertEqual(written_after(4, state_executor.SHARED_SECONDS), 4)
@@ -286,7 +286,7 @@ class Little(LedgerTestCase):
     def test_not_written(self) -> None:
         """Where the disk does not take it this head ends, whoever came upon that."""
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         for come_upon in (
             lambda: self.clock.advance(0.1),
             lambda: self.namespace.counts(),
@@ -305,7 +305,7 @@ class Little(LedgerTestCase):
         """SQLite takes a whole transaction back where a read fails in it: those who ask fail alone,
         and where it befalls the next change this head ends."""
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.successResultOf(self.begin(self.command(1)))
         self.disk.fail_next("select", errno.EIO)
         self.assertRaises(sqlite3.OperationalError, self.namespace.stat, "/1")
@@ -320,7 +320,7 @@ class Little(LedgerTestCase):
 
     def take_long(self, waits: Iterable[int]) -> None:
         """:param waits: what the system counts."""
-        self.patch(state_executor, "touches_few", touches_few)
+        self.patch(state_executor, "is_cheap", is_cheap)
         self.patch(state_executor, "count_waits", Mock(side_effect=waits))
         apply = self.namespace.apply
 

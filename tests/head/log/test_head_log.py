@@ -326,7 +326,7 @@ class Replacing(HeadLogTestCase):
 
     def test_before_it_was_committed(self) -> None:
         """What a leader applied a moment ago, and SQLite has not committed, is in nobody's way."""
-        self.patch(state_executor, "touches_few", lambda _: True)
+        self.patch(state_executor, "is_cheap", lambda _: True)
         self.accept(message(0, 0, entries(1, 3), commit=3))
         self.assertTrue(self.namespace.is_held)
         other = Namespace(SimulatedDisk(random.Random(5)).database("/other.db"))

@@ -68,7 +68,7 @@ class Histories(NamespaceTestCase):
         """The oldest go, at the same change however many are applied at once; what is missing is
         told."""
         self.patch(audit_log, "MAX_CHANGES", 20)
-        self.patch(audit_log, "TRIMMED", 5)
+        self.patch(audit_log, "TRIM_BATCH", 5)
         for number in range(60):
             self.grid.make(f"/{number}")
             self.grid.remove(f"/{number}")
@@ -90,7 +90,7 @@ class Histories(NamespaceTestCase):
     def test_bytes(self) -> None:
         """Long paths count by their length."""
         self.patch(audit_log, "MAX_BYTES", 20_000)
-        self.patch(audit_log, "TRIMMED", 5)
+        self.patch(audit_log, "TRIM_BATCH", 5)
         for number in range(40):
             self.grid.make("/" + "/".join([f"{number}", *["x" * 250] * 4]), parents=True)
         [size] = self.grid.database.execute("SELECT sum(length(change)) FROM changes").fetchone()

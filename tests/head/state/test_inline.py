@@ -10,7 +10,7 @@ from typing import Any
 from twisted.trial import unittest
 
 from filegrid.errors import GridError, InvalidRequest, NotInline, from_fault
-from filegrid.head.state.inline import Fresh
+from filegrid.head.state.inline import InlineData
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import Level
 from filegrid.model import digest_of, digest_over
@@ -91,7 +91,7 @@ class Inline(unittest.SynchronousTestCase):
         """Another thread may commit at any moment while somebody reads what has just settled."""
         inline = self.driver.namespace._changes.inline
 
-        class Committed(dict[bytes, Fresh]):
+        class Committed(dict[bytes, InlineData]):
             def __contains__(self, key: object) -> bool:
                 found = super().__contains__(key)
                 inline.end()

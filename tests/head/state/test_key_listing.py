@@ -80,7 +80,7 @@ class Property(unittest.SynchronousTestCase):
     ) -> None:
         """Whatever the names, prefix, delimiter, place and length of pages; of folders only those
         that say that they are keys."""
-        self.patch(keys_module, "MAX_PASSED", data.draw(st.integers(0, 3)))
+        self.patch(keys_module, "MAX_SKIPPED_FOLDERS", data.draw(st.integers(0, 3)))
         grid = Driver()
         grid.does(raise_level=journal.RaiseLevel(level=LATEST))
         for names in folders:
@@ -153,7 +153,7 @@ class Pages(NamespaceTestCase):
     def test_folders_without_keys(self) -> None:
         """Folders in which no key is are not shown, and however many they are, a page looks at a
         bounded part of them."""
-        self.patch(keys_module, "MAX_PASSED", 50)
+        self.patch(keys_module, "MAX_SKIPPED_FOLDERS", 50)
         self.grid.does(raise_level=journal.RaiseLevel(level=LATEST))
         for number in range(120):
             self.grid.make(f"/b/a/{number:03d}", parents=True)

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.election.quorum import Member, Membership
 from filegrid.errors import InvalidRequest
-from filegrid.head.state.membership import MAX_HEADS, heir, next_voters
+from filegrid.head.state.membership import MAX_HEADS, choose_successor, next_voters
 from filegrid.protocol.wire import values_pb2 as wire
 from tests.head.entries import NamespaceTestCase
 
@@ -77,7 +77,7 @@ class Steps(SynchronousTestCase):
         self.assertIsNone(self.step(B, C, removed="a"))
 
         def chosen(*present: Member, removed: str) -> Member | None:
-            return heir(
+            return choose_successor(
                 frozenset({A, B, C}),
                 me=A,
                 present=present,

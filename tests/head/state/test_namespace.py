@@ -22,9 +22,9 @@ from filegrid.errors import (
 )
 from filegrid.formats import STATE
 from filegrid.head.state import snapshot
-from filegrid.head.state.commands import touches_few
+from filegrid.head.state.commands import is_cheap
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.view import Counts, RegisteredServer
+from filegrid.head.state.view import NamespaceTotals, RegisteredServer
 from filegrid.levels import LATEST
 from filegrid.protocol.frames import MAX_CONTROL_BYTES
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -136,7 +136,9 @@ class Files(NamespaceTestCase):
         self.assertEqual((record.chunk, record.position), (chunks[1], 1))
         self.assertEqual((record.content_id, record.scheme.replicas), (node.content_id, 3))
         self.assertIsNone(record.released_ms)
-        self.assertEqual(namespace.counts(), Counts(files=1, bytes=CHUNK_BYTES + 10, chunks=2))
+        self.assertEqual(
+            namespace.counts(), NamespaceTotals(files=1, bytes=CHUNK_BYTES + 10, chunks=2)
+        )
 
     def test_first_in_folder(self) -> None:
         """The files of a group are looked up together, also in a folder that nothing met before."""
@@ -268,7 +270,7 @@ class Renaming(NamespaceTestCase):
         self.assertEqual(self.grid.names(), ["/b"])
         self.assertEqual(self.grid.namespace.stat("/b").content_id, source.content_id)
         self.assertEqual(self.grid.namespace.path_of(target.content_id), "")
-        self.assertEqual(self.grid.namespace.counts(), Counts(files=1, bytes=1, chunks=2))
+        self.assertEqual(self.grid.namespace.counts(), NamespaceTotals(files=1, bytes=1, chunks=2))
 
     def test_replace_folder(self) -> None:
         """A folder takes the place of an empty folder alone, and kinds do not mix."""
@@ -329,7 +331,7 @@ class TheRest(NamespaceTestCase):
             (journal.Command(make_folder=wire.MakeFolder(path="/a" * 2000, parents=True)), False),
             (journal.Command(keep_sessions=journal.KeepSessions(sessions=[session])), False),
         ):
-            self.assertEqual(touches_few(command), is_one)
+            self.assertEqual(is_cheap(command), is_one)
 
     def test_level(self) -> None:
         """A state says the log's level where any release looks first: in the database, and on its

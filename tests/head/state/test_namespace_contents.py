@@ -13,7 +13,7 @@ from filegrid.errors import (
     NoSuchPath,
 )
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.view import Counts
+from filegrid.head.state.view import NamespaceTotals
 from filegrid.levels import LATEST
 from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, Digest
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -83,7 +83,9 @@ class Appending(NamespaceTestCase):
         self.assertEqual(namespace.manifest(outcome.node.content_id, 0, 9), ([one, longer], False))
         self.assertEqual(namespace.manifest(base.content_id, 0, 9), ([one, short], False))
         self.assertEqual(namespace.path_of(base.content_id), "")
-        self.assertEqual(namespace.counts(), Counts(files=1, bytes=CHUNK_BYTES + 20, chunks=3))
+        self.assertEqual(
+            namespace.counts(), NamespaceTotals(files=1, bytes=CHUNK_BYTES + 20, chunks=3)
+        )
 
     def test_shared_chunks_stay(self) -> None:
         """A chunk is released only when no content names it any more."""
@@ -265,7 +267,7 @@ class Removing(NamespaceTestCase):
         namespace = self.grid.namespace
         self.assertRaises(NoSuchPath, namespace.stat, "/f")
         self.assertEqual(namespace.manifest(node.content_id, 0, 9), ([one], False))
-        self.assertEqual(namespace.counts(), Counts(files=0, bytes=0, chunks=1))
+        self.assertEqual(namespace.counts(), NamespaceTotals(files=0, bytes=0, chunks=1))
         self.assertFalse(namespace.purge_due(999))
         self.assertTrue(namespace.purge_due(1000))
         self.grid.now_ms = 999
@@ -274,7 +276,7 @@ class Removing(NamespaceTestCase):
         outcome = self.grid.purge()
         self.assertEqual((outcome.count, list(outcome.released)), (2, [one.id]))
         self.assertRaises(ContentCollected, namespace.manifest, node.content_id, 0, 9)
-        self.assertEqual(namespace.counts(), Counts(files=0, bytes=0, chunks=0))
+        self.assertEqual(namespace.counts(), NamespaceTotals(files=0, bytes=0, chunks=0))
         record = namespace.chunk(one.id)
         assert record is not None
         self.assertEqual((record.chunk, record.released_ms), (one, 1000))
@@ -301,7 +303,7 @@ class Removing(NamespaceTestCase):
         self.refused(self.grid.remove("/x"), NoSuchPath, "/x")
         self.refused(self.grid.remove("/", recursive=True), InvalidRequest, "/")
         self.grid.remove("/a", recursive=True)
-        self.assertEqual(self.grid.namespace.counts(), Counts(files=0, bytes=0, chunks=1))
+        self.assertEqual(self.grid.namespace.counts(), NamespaceTotals(files=0, bytes=0, chunks=1))
         self.grid.make("/a")
         self.grid.remove("/a")
         self.assertEqual(self.grid.names(), [])

@@ -21,7 +21,7 @@ from twisted.trial import unittest
 
 from filegrid.errors import GridError
 from filegrid.head.state.namespace import Namespace
-from filegrid.head.state.view import Counts
+from filegrid.head.state.view import NamespaceTotals
 from filegrid.levels import LATEST
 from filegrid.model import (
     BLOCK_BYTES,
@@ -271,7 +271,7 @@ class Comparison(RuleBasedStateMachine):
     def same_counts(self) -> None:
         files, named = self.model.files(), self.model.named()
         size = sum(len(chunks) * CHUNK_BYTES for chunks in files)
-        expected = Counts(files=len(files), bytes=size, chunks=len(named))
+        expected = NamespaceTotals(files=len(files), bytes=size, chunks=len(named))
         assert self.grid.namespace.counts() == expected
 
     @invariant()
@@ -382,7 +382,7 @@ class Determinism(unittest.SynchronousTestCase):
             database = sqlite3.connect(":memory:")
             Namespace(database).apply(log[:cut])
             namespace = Namespace(database)
-            lacking = namespace.count_lacking()
+            lacking = namespace.count_missing()
             self.assertEqual(namespace.recall(log[:cut]), lacking)
             again = namespace.apply(log)
             namespace.complete()
