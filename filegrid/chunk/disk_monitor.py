@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from filegrid.chunk.inventory import Inventory
-from filegrid.chunk.volume import Checked, Condition, Volume
+from filegrid.chunk.volume import Condition, DiskHealth, Volume
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import GridError
 from filegrid.model import Chunk, ChunkId
@@ -162,10 +162,10 @@ class DiskMonitor:
     def _stalled(self, volume: Volume) -> None:
         if len(self._volumes) > 1:
             trouble = f"the disk has not responded for {STALL_SECONDS:g} s"
-            checked = Checked(condition=Condition.LOST, trouble=trouble)
+            checked = DiskHealth(condition=Condition.LOST, trouble=trouble)
             self._tasks.begin(self._update(volume, checked))
 
-    async def _update(self, volume: Volume, checked: Checked) -> None:
+    async def _update(self, volume: Volume, checked: DiskHealth) -> None:
         was_lost = volume.last.condition is Condition.LOST
         if was_lost:
             return  # it was lost during the check, and needs a full reattach
@@ -190,7 +190,7 @@ class DiskMonitor:
         try:
             chunks = await threads.run(volume.attach)
         except GridError as error:
-            volume.last = Checked(condition=Condition.LOST, trouble=str(error))
+            volume.last = DiskHealth(condition=Condition.LOST, trouble=str(error))
             return
         _log.warn("disk {path} is available again", path=volume.path)
         self._volumes.came(volume, chunks)

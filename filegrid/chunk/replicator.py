@@ -19,11 +19,11 @@ from filegrid.chunk.load import Meter
 from filegrid.chunk.receiver import begin, receiver_for
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.small_writer import Writer
-from filegrid.chunk.throttle import Pace
+from filegrid.chunk.throttle import RepairThrottle
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import Busy, GridError, IntegrityError, NoSuchChunk, Unavailable, to_fault
 from filegrid.model import Address, Chunk
-from filegrid.net.chunks.local_read import borrow
+from filegrid.net.chunks.local_read import open_local
 from filegrid.net.chunks.read import fetch_chunks
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import gather, shielded
@@ -56,7 +56,7 @@ class Replicator:
         pool: DataPool,
         meter: Meter,
         scrub: Scrub,
-        throttle: Pace,
+        throttle: RepairThrottle,
     ) -> None:
         self._runtime = runtime
         self._store = store
@@ -147,7 +147,7 @@ class Replicator:
         """
         chunk = Chunk.from_wire(copy.chunk)
         try:
-            local = await borrow(self._runtime, self._pool, address, chunk.id)
+            local = await open_local(self._runtime, self._pool, address, chunk.id)
         except GridError:
             local = None  # fall back to the network, which reports any lasting error
         if local is None:

@@ -1,9 +1,9 @@
-"""Small chunks: appended to segments, all that arrive together with one sync (group commit).
+"""Store small chunks in shared segment files, with one sync for many chunks (group commit).
 
-In the data folder ``segments/N`` are the segments, N 16 hexadecimal digits. Where a chunk lies is
-kept in memory, and is made anew at every start from the segments. They are filled one after the
-other; what was removed leaves holes, and a segment that is mostly holes is compacted: what is left
-in it moves to the one being filled (:mod:`filegrid.chunk.compaction`).
+Segments are the files ``segments/N`` in the data folder, where N is 16 hexadecimal digits. The
+index of chunk locations is kept in memory and rebuilt from the segments at startup. Segments are
+filled one at a time. Removals leave holes, and a segment that is mostly holes is compacted by
+moving its live records to the active segment (:mod:`filegrid.chunk.compaction`).
 """
 
 from __future__ import annotations
@@ -27,20 +27,21 @@ from filegrid.runtime import Bytes, Disk, File
 from filegrid.storage.disk import grid_errors, whole_or_gone
 
 SEGMENT_BYTES = 64 * 1024 * 1024
-"""What a start reads record by record, and what a compaction takes apart, stays short."""
+"""The size of a full segment. It bounds both the scan at startup and one compaction."""
 
 MAX_GROUP_BYTES = 8 * 1024 * 1024
-"""Of one sync; above this the first of a group waits noticeably for the last."""
+"""The most data per sync. With more, the first chunk of a group waits noticeably for the last."""
 
 SHORT_BYTES = 32 * 1024
-"""A group of records that are shorter is written in one piece: the disk takes longer for many than
-it takes to join them."""
+"""If the records of a group average less than this, they are joined into one buffer, which is
+faster than writing many small ones.
+"""
 
 _NAME = re.compile("[0-9a-f]{16}")
 
 
-class _Waiting:
-    """A chunk that waits for its group; where it moves from, for one that is compacted."""
+class _PendingWrite:
+    """A chunk queued for a group commit, with its old location if compaction is moving it."""
 
     __slots__ = ("content", "done", "error", "moved_from")
 
@@ -52,11 +53,11 @@ class _Waiting:
 
 
 class Segments:
-    """All segments of a data folder. Its methods block and may be called by any thread.
+    """All segments of a data folder. The methods block and are thread-safe.
 
-    :param folder: theirs.
-    :param random: for the keys.
-    :param segment_bytes: a segment is full at this length.
+    :param folder: the folder that contains the segments.
+    :param random: the source of segment keys.
+    :param segment_bytes: the size at which a segment is full.
     """
 
     log = Logger()
@@ -68,15 +69,15 @@ class Segments:
         self._folder = folder
         self._random = random
         self._segment_bytes = segment_bytes
-        self._writing = threading.Lock()  # held while a group is written: guards the next three
+        self._writing = threading.Lock()  # held while writing a group; guards the next three
         self._active: Segment | None = None
         self._file: File | None = None
-        self._entries: list[Entry] = []  # of the active segment
-        self._compacting = threading.Lock()  # guards the next
-        self._leaving: Compaction | None = None  # what is being compacted
-        self._marking = threading.Lock()  # held while removals are noted on disk
-        self._lock = threading.Lock()  # guards all below, and is never held during I/O
-        self._waiting: list[_Waiting] = []
+        self._entries: list[Entry] = []  # in the active segment
+        self._compacting = threading.Lock()  # guards the next attribute
+        self._compaction: Compaction | None = None  # the compaction in progress
+        self._marking = threading.Lock()  # held while writing tombstones
+        self._lock = threading.Lock()  # guards the rest; never held during I/O
+        self._waiting: list[_PendingWrite] = []
         self._places: dict[ChunkId, tuple[Segment, Entry]] = {}
         self._segments: dict[str, Segment] = {}
         self._last_number = 0
@@ -85,17 +86,18 @@ class Segments:
         return chunk_id in self._places
 
     def load(self) -> list[Chunk]:
-        """Read what is there; before all else, and again where the disk was away.
+        """Load all segments. Call this before any other method, and again after a lost disk
+        returns.
 
-        :raises UnsupportedVersion: where a newer release wrote a segment.
-        :raises OSError: where the folder cannot be read.
+        :raises UnsupportedVersion: if a newer release wrote a segment.
+        :raises OSError: if the folder cannot be read.
         """
-        # Whoever waits to write goes on once all was read: a group that came in between would be
-        # acknowledged, and its segment, read a moment before, taken for an empty one.
+        # Block writers until loading ends. Otherwise a group could be acknowledged in a segment
+        # that was read a moment earlier and is about to be treated as empty.
         with self._compacting, self._writing:
             if self._file is not None:
-                self._let_go(self._file)
-            self._leaving = None
+                self._close_active(self._file)
+            self._compaction = None
             with self._lock:
                 self._places.clear()
                 self._segments.clear()
@@ -108,18 +110,18 @@ class Segments:
         for name in names:
             number = name.removesuffix(".removed")
             if not _NAME.fullmatch(number):
-                continue  # not ours
+                continue  # not a segment file
             self._last_number = max(self._last_number, int(number, 16))
             if name != number:
                 if number not in names:
-                    with suppress(OSError):  # the next start finds it again
+                    with suppress(OSError):  # retried at the next start
                         self._disk.remove(f"{self._folder}/{name}")
                 continue
             found = segment.load(self._disk, f"{self._folder}/{name}")
             if found is not None:
-                self._take_in(*found)
-        # A process that was killed may have left a name that is not durable yet. Nothing is in a
-        # segment before that is, so it does not matter where the disk cannot be written.
+                self._register(*found)
+        # A killed process may have left an unsynced directory entry. A segment receives no records
+        # until its entry is durable, so a failure to sync here is harmless.
         with suppress(OSError):
             self._disk.sync_folder(self._folder)
 
@@ -128,16 +130,16 @@ class Segments:
             return list(self._places)
 
     def write(self, contents: Sequence[Content]) -> list[GridError | None]:
-        """Store chunks; those whose place in the answer is None survive every crash (R16).
+        """Store chunks. Return None for each one that is now durable (R16), or else its error.
 
-        What other threads store at the same time is synced together with them.
+        Concurrent writes from other threads share the same sync.
         """
-        return self._write([_Waiting(content, None) for content in contents])
+        return self._write([_PendingWrite(content, None) for content in contents])
 
     def place(self, chunk_id: ChunkId) -> tuple[Segment, Entry]:
-        """The segment that has a chunk, and where in it.
+        """Return the segment that holds a chunk, and the chunk's entry in it.
 
-        :raises NoSuchChunk: where it is not here.
+        :raises NoSuchChunk: if no segment holds the chunk.
         """
         with self._lock:
             place = self._places.get(chunk_id)
@@ -146,19 +148,21 @@ class Segments:
         return place
 
     def open(self, chunk_id: ChunkId) -> tuple[File, Segment, Entry]:
-        """As :meth:`place`, and its open file, which ends too early once the chunk has moved."""
+        """Open a chunk's segment. If compaction moves the chunk, reads of this file come up
+        short.
+        """
         while True:
             where, entry = self.place(chunk_id)
             try:
                 return self._disk.open(where.path), where, entry
             except FileNotFoundError:
-                if self.place(chunk_id) == (where, entry):  # it was not compacted meanwhile
+                if self.place(chunk_id) == (where, entry):  # not moved by compaction meanwhile
                     raise
 
     def header(self, chunk_id: ChunkId) -> wire.ChunkHeader:
-        """What a chunk says of itself.
+        """Return the header stored with a chunk.
 
-        :raises IntegrityError: where its record is damaged.
+        :raises IntegrityError: if the chunk's record is damaged.
         """
         while True:
             file, where, entry = self.open(chunk_id)
@@ -166,18 +170,18 @@ class Segments:
                 found = record.decode(where.key, file, entry.record_at, file.size())
             if found is not None and found.entry == entry:
                 return found.header
-            if self.place(chunk_id) == (where, entry):  # it did not move meanwhile
-                raise IntegrityError("the record of the chunk is damaged", chunk_id.hex())
+            if self.place(chunk_id) == (where, entry):  # not moved by compaction meanwhile
+                raise IntegrityError("the chunk's record in its segment is damaged", chunk_id.hex())
 
     def remove(self, chunk_ids: Iterable[ChunkId]) -> None:
-        """Remove chunks; those that are not here are left out. It is not synced."""
+        """Remove chunks, ignoring unknown ids. The tombstones are not synced."""
         for where, entries in self._drop(chunk_ids):
             self._mark_removed(where, entries)
 
     def quarantine(self, chunk_id: ChunkId, target: str) -> bool:
-        """Put a chunk's record aside into the file `target`, durably; False where it is not here.
+        """Durably move a chunk's record to the file `target`. Return False for an unknown chunk.
 
-        What the disk does not give of it is left out.
+        If the record is unreadable, the file is empty.
         """
         with self._lock:
             place = self._places.get(chunk_id)
@@ -187,7 +191,7 @@ class Segments:
         data = b""
         with suppress(OSError), closing(self._disk.open(where.path)) as file:
             data = file.pread(entry.end - entry.record_at, entry.record_at)
-        with whole_or_gone(self._disk, target):  # it is tried again
+        with whole_or_gone(self._disk, target):  # so that a retry can create it
             with closing(self._disk.create(target)) as aside:
                 aside.pwrite([data], 0)
                 aside.datasync()
@@ -196,60 +200,61 @@ class Segments:
             self._mark_removed(where, entries, durable=True)
         return True
 
-    def compact(self, most_bytes: int, room_bytes: int) -> tuple[bool, list[Chunk]]:
-        """Move up to `most_bytes` out of the segment that has the most holes, if one has many.
+    def compact(self, most_bytes: int, available_bytes: int) -> tuple[bool, list[Chunk]]:
+        """Move up to `max_bytes` out of the emptiest segment, if any is worth compacting.
 
-        :param room_bytes: how much new chunks may take: the less, the fewer holes are left.
-        :returns: whether there may be more to do at once; and chunks that were found damaged,
-            which stay where they are until they are quarantined.
+        :param available_bytes: the space available for new chunks. If it is low, fewer holes are
+            tolerated.
+        :returns: whether more work may be ready, and the chunks found damaged, which stay in place
+            until they are quarantined.
         """
         with self._compacting:
-            leaving = self._leaving or self._begin(room_bytes)
-            self._leaving = None  # where this step fails, the next one finds anew what is left
-            if leaving is None:
+            job = self._compaction or self._begin(available_bytes)
+            self._compaction = None  # if this step fails, the next one starts over
+            if job is None:
                 return False, []
-            moving = leaving.take(most_bytes, self._room_to_move())
-            if leaving.left and not moving:
+            moving = job.take(most_bytes, self._space_for_moving())
+            if job.left and not moving:
                 self._cut_all()
                 return False, []
-            damaged = self._move(leaving, moving)
-            if leaving.left:
-                self._leaving = leaving
+            damaged = self._move(job, moving)
+            if job.left:
+                self._compaction = job
             else:
-                self._remove_empty(leaving.where)
-            return bool(leaving.left or not damaged), damaged
+                self._remove_empty(job.where)
+            return bool(job.left or not damaged), damaged
 
-    # Reading back.
+    # Loading.
 
-    def _take_in(self, where: Segment, entries: list[Entry]) -> None:
+    def _register(self, where: Segment, entries: list[Entry]) -> None:
         if where.unread:
-            pass  # it is neither compacted nor removed: the rest may be read the next time
+            pass  # never compact or remove it: the next start may be able to read the rest
         elif entries:
             self._segments[where.path] = where
         else:
-            with suppress(OSError):  # likewise
+            with suppress(OSError):  # retried at the next start
                 segment.remove(self._disk, where)
         for entry in entries:
-            # Twice, where a crash ended a compaction: the later copy counts.
-            twin = self._places.get(entry.chunk.id)
-            if twin is not None:
-                _size(*twin, -1)
+            # An interrupted compaction leaves two copies. The later one wins.
+            duplicate = self._places.get(entry.chunk.id)
+            if duplicate is not None:
+                _account(*duplicate, -1)
             self._places[entry.chunk.id] = (where, entry)
-            _size(where, entry, 1)
+            _account(where, entry, 1)
 
     # Writing.
 
-    def _write(self, waiting: list[_Waiting]) -> list[GridError | None]:
+    def _write(self, waiting: list[_PendingWrite]) -> list[GridError | None]:
         with self._lock:
             self._waiting += waiting
-        # Whoever gets the lock writes for all who wait; the others find it done.
+        # The thread that gets the lock writes the queued chunks of all threads.
         while not all(one.done for one in waiting):
             with self._writing:
                 if not waiting[-1].done:
                     self._write_group(self._next_group())
         return [one.error for one in waiting]
 
-    def _next_group(self) -> list[_Waiting]:
+    def _next_group(self) -> list[_PendingWrite]:
         with self._lock:
             count = size = 0
             for one in self._waiting:
@@ -260,7 +265,7 @@ class Segments:
             group, self._waiting = self._waiting[:count], self._waiting[count:]
         return group
 
-    def _write_group(self, group: list[_Waiting]) -> None:
+    def _write_group(self, group: list[_PendingWrite]) -> None:
         try:
             with grid_errors(group[0].content.chunk.id.hex()):
                 where, entries = self._append([one.content for one in group])
@@ -268,29 +273,29 @@ class Segments:
             _fail(group, error)
             return
         except BaseException:
-            _fail(group, InternalError("the segment could not be written"))
+            _fail(group, InternalError("an unexpected error occurred while writing a segment"))
             raise
         gone = []
         with self._lock:
             for one, entry in zip(group, entries, strict=True):
                 chunk_id = entry.chunk.id
                 if one.moved_from is not None and self._places.get(chunk_id) != one.moved_from:
-                    gone.append(entry)  # removed while it was moved
+                    gone.append(entry)  # removed while compaction was moving it
                     where.dead_bytes += entry.size
                     continue
                 before = self._places.get(chunk_id)
                 if before is not None:
-                    _size(*before, -1)
+                    _account(*before, -1)
                 self._places[chunk_id] = (where, entry)
-                _size(where, entry, 1)
+                _account(where, entry, 1)
         for one in group:
             one.done = True
         if gone:
-            with suppress(OSError):  # they are here again after a start, and removed again
+            with suppress(OSError):  # they reappear after a restart and are removed again
                 self._mark_removed(where, gone)
 
     def _append(self, contents: list[Content]) -> tuple[Segment, list[Entry]]:
-        where, file = self._room()
+        where, file = self._writable_segment()
         at, group = where.end, where.groups + 1
         entries: list[Entry] = []
         pieces: list[Bytes] = []
@@ -310,10 +315,10 @@ class Segments:
         self._entries += entries
         return where, entries
 
-    def _room(self) -> tuple[Segment, File]:
-        """The segment that takes the next group."""
+    def _writable_segment(self) -> tuple[Segment, File]:
+        """Return the segment for the next group, creating one if necessary."""
         if self._active is not None and self._file is not None:
-            if self._active.end < self._segment_bytes and _is_here(self._file):
+            if self._active.end < self._segment_bytes and _is_readable(self._file):
                 return self._active, self._file
             self._end_active()
         with self._lock:
@@ -328,15 +333,15 @@ class Segments:
 
     def _end_active(self) -> None:
         assert self._active is not None and self._file is not None
-        with suppress(OSError):  # then the next start reads it record by record
+        with suppress(OSError):  # without an index, the next start scans the segment
             segment.end(self._active, self._file, self._entries)
-        self._let_go(self._file)
+        self._close_active(self._file)
 
     def _abandon(self, where: Segment, file: File) -> None:
-        """A group failed: nothing is tried again, and the segment takes no more (R16)."""
+        """Close the segment after a failed write. The write is never retried in it (R16)."""
         with suppress(OSError):
             file.truncate(where.end)
-        self._let_go(file)
+        self._close_active(file)
         with self._lock:
             empty = not where.groups
             if empty:
@@ -345,7 +350,7 @@ class Segments:
             with suppress(OSError):
                 segment.remove(self._disk, where)
 
-    def _let_go(self, file: File) -> None:
+    def _close_active(self, file: File) -> None:
         file.close()
         self._active = self._file = None
         self._entries = []
@@ -358,7 +363,7 @@ class Segments:
             for chunk_id in chunk_ids:
                 place = self._places.pop(chunk_id, None)
                 if place is not None:
-                    _size(*place, -1)
+                    _account(*place, -1)
                     where, entry = place
                     dropped.setdefault(where.path, (where, []))[1].append(entry)
         return dropped.values()
@@ -369,57 +374,57 @@ class Segments:
 
     # Compacting.
 
-    def _begin(self, room_bytes: int) -> Compaction | None:
+    def _begin(self, available_bytes: int) -> Compaction | None:
         with self._writing:
             with self._lock:
                 segments = list(self._segments.values())
-            where = compaction.emptiest(segments, self._active, self._segment_bytes, room_bytes)
+            where = compaction.emptiest(
+                segments, self._active, self._segment_bytes, available_bytes
+            )
             if where is None:
                 return None
             if where is self._active and self._file is not None:
-                self._let_go(self._file)
-        leaving = Compaction(
-            where, [entry for place, entry in self._all_places() if place is where]
-        )
-        segment.cut(self._disk, where, leaving.end)
-        return leaving
+                self._close_active(self._file)
+        job = Compaction(where, [entry for place, entry in self._all_places() if place is where])
+        segment.cut(self._disk, where, job.end)
+        return job
 
-    def _move(self, leaving: Compaction, moving: list[Entry]) -> list[Chunk]:
-        """Returns those that are damaged."""
-        where = leaving.where
+    def _move(self, job: Compaction, moving: list[Entry]) -> list[Chunk]:
+        """Move records to the active segment. Return the chunks that are damaged."""
+        where = job.where
         moved, waiting, damaged = [], [], []
         with closing(self._disk.open(where.path)) as file:
             size = file.size()
             for entry in moving:
                 if self._places.get(entry.chunk.id) != (where, entry):
-                    continue  # removed since
+                    continue  # removed meanwhile
                 content = compaction.read_back(where, entry, file, size)
                 if content is None:
                     damaged.append(entry)
                 else:
                     moved.append(entry)
-                    waiting.append(_Waiting(content, (where, entry)))
+                    waiting.append(_PendingWrite(content, (where, entry)))
         for error in self._write(waiting):
             if error is not None:
                 raise error
-        leaving.keep(damaged)
-        segment.cut(self._disk, where, leaving.end)
-        # Otherwise a chunk that is removed from its new place would be back in its old one.
+        job.keep(damaged)
+        segment.cut(self._disk, where, job.end)
+        # Without tombstones, a chunk removed from its new location would reappear in the old one.
         still_there = [entry for entry in moved if entry.record_at < where.end]
         if still_there:
             self._mark_removed(where, still_there)
         return [entry.chunk for entry in damaged]
 
-    def _room_to_move(self) -> int:
-        """Never all that is free: other servers may do the same on the same disk."""
+    def _space_for_moving(self) -> int:
+        """Return half of the free space, since other servers may be compacting on the same disk."""
         free = self._disk.space(self._folder)[1]
-        return (free - record.HEADER_BYTES) // 2  # it may take a new segment
+        return (free - record.HEADER_BYTES) // 2  # a new segment may be needed
 
     def _cut_all(self) -> None:
-        """There is no room to move anything: give back what can be had without."""
+        """Truncate dead records off the end of every segment, if there is no space to move any."""
         with self._writing:
             if self._file is not None:
-                self._let_go(self._file)  # nobody adds to what is cut
+                self._close_active(self._file)  # no appends while truncating
             with self._lock:
                 ends = dict.fromkeys(self._segments.values(), record.HEADER_BYTES)
         for where, entry in self._all_places():
@@ -440,22 +445,21 @@ class Segments:
         segment.remove(self._disk, where)
 
 
-def _is_here(file: File) -> bool:
-    """Whether its disk was there all the time: after a moment away what is open stays lost, though
-    all else on the disk is fine again."""
+def _is_readable(file: File) -> bool:
+    """Return whether the file is still readable. Open files stay broken after a disk returns."""
     try:
         return bool(file.pread(1, 0))
     except OSError:
         return False
 
 
-def _fail(group: list[_Waiting], error: GridError) -> None:
+def _fail(group: list[_PendingWrite], error: GridError) -> None:
     for one in group:
         one.error, one.done = error, True
 
 
-def _size(where: Segment, entry: Entry, sign: int) -> None:
-    """A record begins to count, or ends."""
+def _account(where: Segment, entry: Entry, sign: int) -> None:
+    """Update a segment's byte counts when a record becomes live (1) or dead (-1)."""
     where.live_bytes += sign * entry.size
     if sign < 0:
         where.dead_bytes += entry.size

@@ -1,4 +1,4 @@
-"""The chunk server: its store, its data plane, and its links to the heads, put together."""
+"""The chunk server, assembled from its store, its data plane and its links to the heads."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from filegrid.chunk.replicator import Replicator
 from filegrid.chunk.scrub import Scrub
 from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.store import SMALL_BYTES, Store
-from filegrid.chunk.throttle import Pace
-from filegrid.chunk.ticket_check import Gate
+from filegrid.chunk.throttle import RepairThrottle
+from filegrid.chunk.ticket_check import TicketChecker
 from filegrid.chunk.transfers import Transfers
 from filegrid.chunk.volume import Volume
 from filegrid.chunk.volumes import Volumes
@@ -44,27 +44,26 @@ from filegrid.runtime import Listener, Runtime
 from filegrid.storage.data_folder import DataFolder
 
 MAX_PAGE = 4096
-"""Chunks in one page of the inventory: some 250 KiB, a few milliseconds of a head's time."""
+"""The most chunks per inventory page: about 250 KiB, or a few milliseconds of a head's time."""
 
-MAX_REACHED = 64
-"""Other servers that are dialled for one question."""
+MAX_PROBED = 64
+"""The most servers that one ``ReachServers`` request probes."""
 
 TIDY_SECONDS = 10.0
-"""How often we look whether removed small chunks have left room that is worth taking back, and
-try again to take away what a disk that failed did not let go."""
+"""The interval between maintenance passes, which compact segments and retry failed removals."""
 
 COMPACT_STEP_BYTES = 1024 * 1024
 COMPACT_STEP_SECONDS = 0.05
-"""Moved at once, and the pause after it: some 20 MiB a second, in the background."""
+"""The pause after each compaction step, which limits compaction to about 20 MiB/s."""
 
 _log = Logger()
 
 
 class ChunkServer:
-    """One chunk server. Everything is open and loaded when it is made; :meth:`start` serves.
+    """A chunk server. Its data is already loaded on construction, and :meth:`start` begins serving.
 
-    :param identity: by its certificate, which expires at `certificate_expires_ms`.
-    :param cpu_percent: how busy the machine is, for the load report.
+    :param identity: the identity in its certificate, which expires at `certificate_expires_ms`.
+    :param cpu_percent: returns the machine's CPU usage for the load report.
     """
 
     def __init__(
@@ -77,7 +76,7 @@ class ChunkServer:
         store: Volumes,
         inventory: Inventory,
         fence: Fence,
-        gate: Gate,
+        gate: TicketChecker,
         cpu_percent: Callable[[], float],
         certificate_expires_ms: Callable[[], int] = lambda: 0,
     ) -> None:
@@ -89,9 +88,9 @@ class ChunkServer:
         self._store = store
         self._inventory = inventory
         self._fence = fence
-        self._gate = gate
+        self._tickets = gate
         self._run = runtime.random.getrandbits(64)
-        self._unfenced = ""  # why the fence could not be stored
+        self._fence_error = ""  # why the fence could not be stored
         self._meter = Meter(runtime.clock, cpu_percent)
         self._pool = DataPool(runtime, self._hello)
         self._transfers = Transfers(
@@ -106,14 +105,14 @@ class ChunkServer:
             verify=self._transfers.verify,
             path=folder.within("verified.sqlite"),
         )
-        self._pace = Pace(runtime, self._meter, settings.repair.mib_per_second)
-        self._copying = Replicator(
-            runtime, store, inventory, self._pool, self._meter, self._scrub, self._pace
+        self._throttle = RepairThrottle(runtime, self._meter, settings.repair.mib_per_second)
+        self._replicator = Replicator(
+            runtime, store, inventory, self._pool, self._meter, self._scrub, self._throttle
         )
         self._disks = DiskMonitor(runtime, store, inventory)
         self._revoked = RevokedList(runtime, folder)
         self._tasks = Tasks("tidying")
-        self._links: dict[Link, None] = {}  # in order: every run is alike
+        self._links: dict[Link, None] = {}  # ordered, for deterministic simulation
         self._listener: Listener | None = None
         self._heads = HeadLinks(
             runtime,
@@ -130,9 +129,9 @@ class ChunkServer:
         }
 
     async def start(self) -> None:
-        """Listen on the data plane and dial the heads.
+        """Listen on the data plane and connect to the heads.
 
-        :raises Unavailable: where the port is taken.
+        :raises Unavailable: if the port is in use.
         """
         build = acceptor(Plane.DATA, self._runtime, self._hello, self)
         self._listener = await self._runtime.network.listen(self._settings.node.listen, build)
@@ -141,14 +140,14 @@ class ChunkServer:
         self._tasks.begin(self._tidy())
         self._scrub.start()
         _log.info(
-            "{name} serves {chunks} chunks at {address}",
+            "{name} is serving {chunks} chunks at {address}",
             name=self._identity.name,
             chunks=len(self._inventory),
             address=self._listener.address,
         )
 
     async def stop(self) -> None:
-        """Take leave of the heads, then end what is under way."""
+        """Announce the shutdown to the heads, then stop all work in progress."""
         await self._heads.stop()
         await self._revoked.stop()
         await self._tasks.stop()
@@ -163,33 +162,33 @@ class ChunkServer:
         self._folder.close()
 
     def trouble(self) -> str:
-        """Why the grid stores nothing here; empty where it does."""
+        """Return why this server cannot accept writes, or an empty string if it can."""
         if not self._heads.has_leader:
-            return "no head that leads has taken it"
-        return self._disks.trouble or self._unfenced
+            return "the chunk server is not registered with a leader"
+        return self._disks.trouble or self._fence_error
 
     def figures(self) -> Iterator[Family]:
         capacity_bytes, free_bytes = self._disks.space
         for name, what, value in (
-            ("capacity_bytes", "Of its disks.", capacity_bytes),
-            ("free_bytes", "On its disks.", free_bytes),
-            ("held_bytes", "In the chunks that it holds.", self._inventory.bytes),
-            ("chunks", "Chunks that it holds.", len(self._inventory)),
-            ("transfers", "That are under way.", self._meter.transfers),
+            ("capacity_bytes", "Total capacity of this chunk server's disks.", capacity_bytes),
+            ("free_bytes", "Space available for new chunks on this chunk server.", free_bytes),
+            ("held_bytes", "Total size of the chunks on this chunk server.", self._inventory.bytes),
+            ("chunks", "Number of chunks on this chunk server.", len(self._inventory)),
+            ("transfers", "Number of chunk transfers in progress.", self._meter.transfers),
             (
                 "scrub_unread",
-                "Replicas that were never read back.",
+                "Number of replicas that have never been verified.",
                 self._scrub.report.never_verified,
             ),
         ):
             yield sample(f"filegrid_own_{name}", what, value)
 
     async def renew(self, request: Renew) -> Renewed:
-        """Have a head sign the next certificate of this node."""
+        """Ask the leader to sign this node's next certificate."""
         return await ask_heads(self._runtime, self._settings.node.heads, self._hello(), request)
 
     def _measured(self, handle: Handler) -> Handler:
-        """Copies give way to what clients ask; peers read in order to copy."""
+        """Wrap a handler to count client requests, so that re-replication can yield to them."""
 
         async def serve(caller: Caller, request: Message) -> Message:
             is_writing = isinstance(request, wire.WriteChunk)
@@ -201,7 +200,7 @@ class ChunkServer:
 
         return serve
 
-    # Links of the data plane.
+    # Data plane links.
 
     def link_up(self, link: Link) -> None:
         self._links[link] = None
@@ -209,55 +208,60 @@ class ChunkServer:
     def link_down(self, link: Link, error: GridError) -> None:
         self._links.pop(link, None)
 
-    # What heads may ask. Each order is obeyed only after the fence has let it pass (R13).
+    # Requests from heads. Each order runs only after it has passed the fence (R13).
 
-    async def _obey(self, order: wire.Order) -> None:
-        """:raises StaleEpoch: for an order of an older head, or for another run of this server."""
+    async def _check_order(self, order: wire.Order) -> None:
+        """Pass an order through the fence, and make the fence durable.
+
+        :raises StaleEpoch: if the order is from a former leader or for another run of this server.
+        """
         if order.run != self._run:
-            raise StaleEpoch("an order for another run of this server", self._identity.name)
+            raise StaleEpoch(
+                "the order was issued for another run of this chunk server", self._identity.name
+            )
         while self._fence.admit(order.lineage, Epoch(order.epoch)):
-            # Stored before it is obeyed; a newer order may have come meanwhile, so judge again.
+            # Store the fence first, then check again: a newer order may have arrived meanwhile.
             await self._runtime.threads.lane("fence").run(self._fence.store)
 
-    async def _hear(self, order: wire.Order) -> None:
-        """As :meth:`_obey`, where nothing is to be changed here: also of a fence that cannot be
-        stored, as on a read-only disk.
+    async def _check_read_only_order(self, order: wire.Order) -> None:
+        """Pass a read-only order through the fence, even if the fence cannot be stored.
 
-        In this run no older head is obeyed any more, all the same; and the next run reports anew.
-        The head is told that nothing can be written here, and lets no replica go for ours (R17).
+        On a read-only disk, for example, this run still rejects older leaders, and the next run
+        reports its inventory again. The server reports itself as unwritable, so the leader removes
+        no other replica on the strength of ours (R17).
         """
         try:
-            await self._obey(order)
+            await self._check_order(order)
         except (Busy, DiskFailed, NoSpace) as error:
-            self._unfenced = str(error)
+            self._fence_error = str(error)
         else:
-            self._unfenced = ""
+            self._fence_error = ""
 
     @answers(HEADS, wire.Heartbeat)
     async def _heartbeat(self, caller: Caller, request: wire.Heartbeat) -> wire.Load:
-        await self._hear(request.order)
+        await self._check_read_only_order(request.order)
         self._heads.leads(caller.link)
         self._heads.learn(request.heads)
         remember_heads(self._runtime, request.heads)
         if request.HasField("revoked"):
             self._revoked.heard(caller.link, request.revoked)
         if request.HasField("tickets"):
-            await self._learn(request.tickets)
+            await self._update_ticket_keys(request.tickets)
         await self._disks.look()
         return self._load()
 
-    async def _learn(self, keys: TicketKeys) -> None:
-        """It holds from now on; where it cannot be stored, the next heartbeat tries again."""
-        if self._gate.learn(keys):
+    async def _update_ticket_keys(self, keys: TicketKeys) -> None:
+        """Apply new ticket keys. If storing them fails, the next heartbeat retries."""
+        if self._tickets.learn(keys):
             try:
-                await self._runtime.threads.lane("fence").run(self._gate.store)
+                await self._runtime.threads.lane("fence").run(self._tickets.store)
             except (Busy, DiskFailed, NoSpace) as error:
-                _log.warn("what tickets are checked with is not stored: {error}", error=error)
+                _log.warn("could not store the ticket keys: {error}", error=error)
 
     @answers(HEADS, wire.Inventory)
     async def _page(self, caller: Caller, request: wire.Inventory) -> wire.InventoryPage:
-        if request.HasField("order"):  # a head that only follows asks too, and orders nothing
-            await self._hear(request.order)
+        if request.HasField("order"):  # followers also fetch the inventory, without an order
+            await self._check_read_only_order(request.order)
         if request.listed and self._heads.flush_changes(caller.link):
             return wire.InventoryPage(listed=True, lost_disks=self._inventory.lost_disks)
         chunks, more = self._inventory.page(request.after, min(request.limit, MAX_PAGE))
@@ -269,26 +273,26 @@ class ChunkServer:
 
     @answers(HEADS, wire.CopyChunks)
     async def _copy(self, caller: Caller, request: wire.CopyChunks) -> wire.Copied:
-        await self._obey(request.order)
-        return await self._copying.copy(request.copies)
+        await self._check_order(request.order)
+        return await self._replicator.copy(request.copies)
 
     @answers(HEADS, wire.Assemble)
     async def _assemble(self, caller: Caller, request: wire.Assemble) -> wire.Written:
-        await self._obey(request.order)
+        await self._check_order(request.order)
 
         async def pause(length: int) -> None:
-            self._pace.spend(length, critical=False)
-            await self._pace.ready()
+            self._throttle.spend(length, critical=False)
+            await self._throttle.ready()
 
         return await assemble(self._pool, request, pause)
 
     @answers(HEADS, wire.DiscardChunks)
     async def _discard(self, caller: Caller, request: wire.DiscardChunks) -> frame_pb2.Done:
-        await self._obey(request.order)
-        # From the fence to here nothing else ran: accepting a removal, and what the next report
-        # says, are one step (R17). The files go afterwards; one left over is reported again.
+        await self._check_order(request.order)
+        # Nothing else has run since the fence check, so accepting a removal and updating the
+        # inventory are atomic (R17). Files are deleted afterwards; a leftover is reported again.
         leaving = [self._inventory.remove(chunk_id) for chunk_id in request.chunk_ids]
-        # To the end, also where the head is gone meanwhile: nobody would order it again.
+        # Finish even if the head disconnects, because the order would not be repeated.
         await shielded(self._remove([chunk for chunk in leaving if chunk is not None]))
         return frame_pb2.Done()
 
@@ -310,10 +314,10 @@ class ChunkServer:
             except GridError as error:
                 answer.failures.add(server=hop.server, fault=to_fault(error), unreached=True)
 
-        await gather(reach(hop) for hop in request.servers[:MAX_REACHED])
+        await gather(reach(hop) for hop in request.servers[:MAX_PROBED])
         return answer
 
-    # Its own work.
+    # Background maintenance.
 
     async def _tidy(self) -> None:
         while True:
@@ -324,17 +328,17 @@ class ChunkServer:
                 try:
                     more = await self._compact_step()
                 except GridError as error:
-                    _log.warn("small chunks are not compacted: {error}", error=error)
+                    _log.warn("segment compaction failed: {error}", error=error)
                     break
                 await self._runtime.sleep(COMPACT_STEP_SECONDS)
 
     async def _compact_step(self) -> bool:
         more, damaged = await self._runtime.threads.run(self._store.compact, COMPACT_STEP_BYTES)
         for chunk in damaged:
-            await self._transfers.condemn(chunk, "it was found damaged while it was moved")
+            await self._transfers.condemn(chunk, "verification failed during compaction")
         return more
 
-    # What this server says of itself.
+    # Status reports.
 
     def _hello(self) -> frame_pb2.Hello:
         return hello_of(
@@ -356,7 +360,7 @@ class ChunkServer:
     def _load(self) -> wire.Load:
         self._meter.read()
         capacity_bytes, free_bytes = self._disks.space
-        trouble = self._disks.trouble or self._unfenced
+        trouble = self._disks.trouble or self._fence_error
         return wire.Load(
             capacity_bytes=capacity_bytes,
             free_bytes=free_bytes,
@@ -388,11 +392,11 @@ def open_chunk_server(
     small_bytes: int = SMALL_BYTES,
     segment_bytes: int = SEGMENT_BYTES,
 ) -> ChunkServer:
-    """Open a chunk server's data folder and read what is in it. Blocks.
+    """Open a chunk server's data folder and load its chunks. This call blocks.
 
-    :param create: make the folder where it is missing: the server is new.
-    :param small_bytes: up to this length chunks share files, of `segment_bytes` about.
-    :raises GridError: one line: what is wrong with the folder, and what mends it.
+    :param create: create the folder if it is missing, for a new server.
+    :param small_bytes: chunks up to this size share segments of about `segment_bytes`.
+    :raises GridError: with a one-line description of the problem and its fix.
     """
 
     def open_folder(path: str, create: bool) -> DataFolder:
@@ -424,7 +428,7 @@ def open_chunk_server(
     folder = open_folder(str(settings.node.data), create)
     fence = Fence(runtime.disk, folder.within("fence"))
     fence.load()
-    gate = Gate(runtime.disk, folder.within("tickets"), runtime.clock.seconds)
+    gate = TicketChecker(runtime.disk, folder.within("tickets"), runtime.clock.seconds)
     gate.load()
     further = [str(path) for path in settings.node.disks]
     store = Volumes(

@@ -1,4 +1,4 @@
-"""The bytes of several small chunks, gathered as they come."""
+"""Receive the data of a batch of small chunks."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire.frame_pb2 import Data
 
 MAX_BYTES = 4 * 1024 * 1024
-"""Of one parcel: it is held in memory until it is on disk."""
+"""The size limit of a batch, which is held in memory until it is on disk."""
 
 MAX_CHUNKS = 256
 
 SILENCE_SECONDS = 30.0
-"""A sender of whom nothing came for so long has left it."""
+"""A batch is abandoned if its sender sends nothing for this long."""
 
 
 class SmallBatch:
-    """A :class:`~filegrid.net.rpc.calls.Sink` of known length.
+    """A :class:`~filegrid.net.rpc.calls.Sink` that buffers a known number of bytes.
 
-    :param wanted_bytes: how many are to come.
+    :param wanted_bytes: the expected total size.
     """
 
     def __init__(self, clock: IReactorTime, wanted_bytes: int) -> None:
@@ -31,8 +31,8 @@ class SmallBatch:
         self._pieces: list[memoryview] = []
         self._complete = False
         self._error: GridError | None = None
-        self._more_came = Signal()
-        self._timer: IDelayedCall | None = None  # while somebody waits
+        self._finished = Signal()
+        self._timer: IDelayedCall | None = None  # set while whole() is waiting
 
     def data_received(self, data: DataReceived) -> None:
         if data.section != Data.SECTION_CONTENT or self._error is not None:
@@ -45,27 +45,29 @@ class SmallBatch:
         if self._received_bytes > self._wanted_bytes or (
             data.last and self._received_bytes < self._wanted_bytes
         ):
-            self.data_lost(InvalidRequest("the chunks are not as long as was announced"))
+            self.data_lost(InvalidRequest("the batch data does not have the declared length"))
         elif data.last:
-            self._more_came.give()
+            self._finished.give()
 
     held = False
 
     def data_lost(self, error: GridError) -> None:
         self._error = self._error or error
         self._pieces.clear()
-        self._more_came.give()
+        self._finished.give()
 
     async def whole(self) -> memoryview:
-        """All of it.
+        """Wait for the complete batch and return it.
 
-        :raises GridError: where it does not come.
+        :raises GridError: if the transfer fails or times out.
         """
         if not self._complete and self._error is None:
-            late = DeadlineExceeded(f"not all came, and nothing for {SILENCE_SECONDS:g} s")
+            late = DeadlineExceeded(
+                f"the batch is incomplete, and no data arrived for {SILENCE_SECONDS:g} s"
+            )
             self._timer = self._clock.callLater(SILENCE_SECONDS, self.data_lost, late)
             try:
-                await self._more_came.wait()
+                await self._finished.wait()
             finally:
                 if self._timer.active():
                     self._timer.cancel()

@@ -1,4 +1,4 @@
-"""A small chunk on its way into a segment: gathered in memory, checked, committed with others."""
+"""Write a small chunk: buffer it in memory, verify it, and commit it to a segment."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from filegrid.runtime import Bytes
 
 
 class SmallWriter:
-    """As :class:`~filegrid.chunk.writer.ChunkWriter`, of a chunk that fits in memory.
+    """The counterpart of :class:`~filegrid.chunk.writer.ChunkWriter` for a small chunk.
 
-    :param commit: makes it durable.
-    :param ended: called once when the writer ends in either way.
+    :param commit: makes the chunk durable.
+    :param ended: called once, when the chunk is sealed or discarded.
     """
 
     def __init__(
@@ -41,15 +41,18 @@ class SmallWriter:
         self._pieces: list[bytes] = []
         self._hasher = ChunkHasher()
         self.length = 0
-        """How many bytes came so far."""
+        """The number of bytes written so far."""
 
     @property
     def outstanding_bytes(self) -> int:
-        """How much space it may take yet."""
+        """The disk space that this chunk may still need."""
         return record_bytes(self._origin.ByteSize() + 128, self._most_bytes)
 
     def open(self) -> None:
-        """:raises InvalidRequest: where the origin is too long."""
+        """Check that the chunk's header fits in a record.
+
+        :raises InvalidRequest: if the origin is too long.
+        """
         try:
             self._describe(self._hasher.digest())
         except BaseException:
@@ -57,39 +60,39 @@ class SmallWriter:
             raise
 
     def write(self, pieces: Sequence[Bytes]) -> None:
-        """Append the pieces.
+        """Append data.
 
-        :raises InvalidRequest: where the chunk would be longer than was announced.
+        :raises InvalidRequest: if the chunk would exceed its declared size.
         """
         self._require_open()
         if self.length + sum(len(piece) for piece in pieces) > self._most_bytes:
             self.discard()
             raise InvalidRequest(
-                f"the chunk is longer than the {self._most_bytes} bytes that were announced",
+                f"the chunk is longer than its declared size of {self._most_bytes} bytes",
                 self._subject,
             )
         for piece in pieces:
-            self._pieces.append(bytes(piece))  # a view would keep a whole buffer of the network
+            self._pieces.append(bytes(piece))  # a view would pin a whole network buffer
             self.length += len(piece)
 
     def hash(self, piece: Bytes) -> None:
-        """Add the piece to the digest; this does not block."""
+        """Add data to the digest. This call does not block."""
         self._hasher.update(piece)
 
     def seal(self, expected: Digest | None = None) -> Chunk:
-        """End the chunk; when this returns, it survives every crash (R16).
+        """Finish the chunk. It is durable when this returns (R16).
 
-        :param expected: the digest that the sender computed, where there is one.
-        :raises IntegrityError: where the bytes do not match it.
-        :raises NoSpace: where the disk is full.
-        :raises DiskFailed: where the disk failed; nothing is tried again, the chunk is gone.
+        :param expected: the digest that the sender computed, if any.
+        :raises IntegrityError: if the data does not match `expected`.
+        :raises NoSpace: if the disk is full.
+        :raises DiskFailed: if the disk failed. The chunk is discarded without a retry.
         """
         self._require_open()
         try:
             assert self._hasher.length == self.length, "each piece is hashed and written"
             digest = self._hasher.digest()
             if expected is not None and expected != digest:
-                raise _other_bytes(self._id)
+                raise _digest_mismatch(self._id)
             chunk = Chunk(id=self._id, length=self.length, digest=digest)
             content = Content(
                 description=self._describe(digest),
@@ -105,7 +108,7 @@ class SmallWriter:
         return chunk
 
     def discard(self) -> None:
-        """Drop it; nothing where the writer has ended."""
+        """Discard the chunk. Do nothing if it is already sealed or discarded."""
         ended, self._ended = self._ended, None
         if ended is not None:
             ended()
@@ -116,23 +119,23 @@ class SmallWriter:
 
     def _require_open(self) -> None:
         if self._ended is None:
-            raise InvalidRequest("the chunk is not being written any more", self._subject)
+            raise InvalidRequest("the chunk has already been sealed or discarded", self._subject)
 
 
 Writer: TypeAlias = ChunkWriter | SmallWriter
 
 
 def whole_content(grid_id: str, chunk: Chunk, origin: wire.ChunkOrigin, data: Bytes) -> Content:
-    """A small chunk of which all bytes are here.
+    """Verify a complete small chunk and prepare it for a segment.
 
-    :raises IntegrityError: where they are not what its sender hashed.
-    :raises InvalidRequest: where the origin is too long.
+    :raises IntegrityError: if the data does not match the sender's digest.
+    :raises InvalidRequest: if the origin is too long.
     """
     hasher = ChunkHasher()
     hasher.update(data)
     block_digests = hasher.digests
     if hasher.length != chunk.length or digest_over([block_digests]) != chunk.digest:
-        raise _other_bytes(chunk.id)
+        raise _digest_mismatch(chunk.id)
     return Content(
         description=_description(grid_id, chunk, origin),
         chunk=chunk,
@@ -144,14 +147,14 @@ def whole_content(grid_id: str, chunk: Chunk, origin: wire.ChunkOrigin, data: By
 def _description(grid_id: str, chunk: Chunk, origin: wire.ChunkOrigin) -> bytes:
     header = wire.ChunkHeader(grid_id=grid_id)
     header.origin.CopyFrom(origin)
-    ref = header.chunk  # in place: to make one and have it copied takes twice as long
+    ref = header.chunk  # filling it in place is twice as fast as building and copying one
     ref.id, ref.length, ref.digest = chunk.id, chunk.length, chunk.digest
     return describe(header)
 
 
-def _other_bytes(chunk_id: ChunkId) -> IntegrityError:
+def _digest_mismatch(chunk_id: ChunkId) -> IntegrityError:
     return IntegrityError(
-        "the bytes do not match the digest of their sender",
+        "the received data does not match the sender's digest",
         chunk_id.hex(),
-        advice="write them again as a new chunk",
+        advice="write the data again as a new chunk",
     )

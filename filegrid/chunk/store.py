@@ -1,12 +1,12 @@
-"""The chunks on a chunk server's disk.
+"""The chunks on one disk of a chunk server.
 
-In the data folder, ``chunks/XX/ID`` are the sealed chunks (ID is the chunk's id in hexadecimal
-digits, XX its last two, which differ most), ``tmp/ID`` those being written, and ``quarantine/ID``
-those found damaged. A chunk gets its name under ``chunks`` only once its contents are durable, so
-that whatever is there after a crash is whole (R16). Small chunks share files under ``segments``
+In the data folder, ``chunks/XX/ID`` holds a sealed chunk, ``tmp/ID`` a chunk being written, and
+``quarantine/ID`` a damaged chunk. ID is the chunk id in hexadecimal, and XX is its last two digits,
+which vary the most. A chunk is renamed into ``chunks`` only after its contents are durable, so
+every file there is complete after a crash (R16). Small chunks share files under ``segments``
 (:mod:`filegrid.chunk.segments`).
 
-All methods block and are run in threads; those for different chunks may run at the same time.
+All methods block and run in worker threads. Calls for different chunks may run concurrently.
 """
 
 from __future__ import annotations
@@ -33,25 +33,25 @@ from filegrid.runtime import Bytes, Disk, File
 from filegrid.storage.disk import grid_errors
 
 RESERVE_BYTES = 256 * 1024 * 1024
-"""Kept free of chunks, so that fences, logs and removals go through on a full disk (R22)."""
+"""Space kept free so that fence updates, logs and removals succeed on a full disk (R22)."""
 
 SMALL_BYTES = 1024 * 1024
-"""A chunk up to this length shares a file with others: one of its own costs three syncs."""
+"""Chunks up to this size are stored in segments, because a separate file costs three syncs."""
 
 _VERIFY_BYTES = 16 * BLOCK_BYTES
-"""What is read at once to verify; much more no longer stays in the processor's cache."""
+"""The read size for verification. Much larger reads no longer fit in the CPU cache."""
 
-_SHELF = re.compile("[0-9a-f]{2}")
+_SHARD = re.compile("[0-9a-f]{2}")
 _ID = re.compile(f"[0-9a-f]{{{2 * CHUNK_ID_BYTES}}}")
 
 
 class Store:
-    """Sealed chunks, those being written, and those in quarantine.
+    """The sealed, in-progress and quarantined chunks on one disk.
 
     :param folder: the node's data folder.
-    :param reserve_bytes: how much of the file system stays free of chunks.
-    :ivar small_bytes: up to this length chunks share files, of `segment_bytes` about.
-    :param rng: for the keys of those files.
+    :param reserve_bytes: the space to keep free on the file system.
+    :ivar small_bytes: chunks up to this size share segments of about `segment_bytes`.
+    :param rng: the source of segment keys.
     """
 
     log = Logger()
@@ -68,7 +68,7 @@ class Store:
         rng: random.Random | None = None,
     ) -> None:
         self.damaged: list[ChunkId] = []
-        """What :meth:`load` put into quarantine."""
+        """The chunks that :meth:`load` quarantined."""
         self._disk = disk
         self._folder = folder
         self._grid_id = grid_id
@@ -77,54 +77,54 @@ class Store:
         self._small = Segments(
             disk, f"{folder}/segments", rng or random.SystemRandom(), segment_bytes
         )
-        self._lock = threading.Lock()  # guards all below
+        self._lock = threading.Lock()  # guards the attributes below
         self._writers: dict[ChunkId, Writer] = {}
-        self._shelves: set[str] = set()  # the folders XX whose names are durable
-        # What could not be taken from its place as the disk failed: None, or why it is damaged.
-        self._unwanted: dict[ChunkId, str | None] = {}
+        self._shards: set[str] = set()  # the XX folders known to be durable
+        # Removals (None) and quarantines (the reason) to retry after a disk error.
+        self._to_retry: dict[ChunkId, str | None] = {}
 
     @property
     def writers(self) -> int:
-        """How many chunks are being written."""
+        """The number of chunks being written."""
         return len(self._writers)
 
     def load(self) -> list[Chunk]:
-        """Clean up after the last run and read what is there; once, before all else.
+        """Clean up after the previous run and return the stored chunks. Call this first.
 
-        :raises UnsupportedVersion: where a newer release wrote a chunk.
-        :raises DiskFailed: where the folders cannot be read, or not be made.
+        :raises UnsupportedVersion: if a newer release wrote a chunk.
+        :raises DiskFailed: if the folders cannot be read or created.
         """
         with grid_errors(self._folder):
             for name in ("chunks", "tmp", "quarantine"):
                 self._disk.make_folders(self._path(name))
-            self._unwanted.clear()  # it is found again now
-            self._shelves.clear()
+            self._to_retry.clear()  # loading finds these chunks again
+            self._shards.clear()
             try:
                 self._clean_up()
-            except OSError as error:  # its replicas can be read all the same
-                self.log.warn("{path} is not cleaned up: {error}", path=self._folder, error=error)
-            found = [self._load(chunk_id) for chunk_id in self._shelved_ids()]
+            except OSError as error:  # the replicas are still readable
+                self.log.warn("could not clean up {path}: {error}", path=self._folder, error=error)
+            found = [self._load(chunk_id) for chunk_id in self._file_ids()]
             small = self._small.load()
         return [chunk for chunk in found if chunk is not None] + small
 
     def begin(self, chunk_id: ChunkId, origin: wire.ChunkOrigin, most_bytes: int) -> Writer:
-        """Start a chunk of at most `most_bytes` bytes.
+        """Start writing a chunk of at most `most_bytes` bytes.
 
-        :raises InvalidRequest: where the id is in use: every try has a new one (R15); or where no
-            chunk may be so long, and its room would be kept from others for nothing.
-        :raises NoSpace: where it would not fit beside the reserve and the other writers (R22).
-        :raises DiskFailed: where the disk cannot be written.
+        :raises InvalidRequest: if the id is in use (every attempt needs a new one, R15), or if the
+            size exceeds the chunk size limit and would reserve space needlessly.
+        :raises NoSpace: if the chunk does not fit beside the reserve and the other writers (R22).
+        :raises DiskFailed: if the disk cannot be written.
         """
         subject = chunk_id.hex()
         if most_bytes > MAX_CHUNK_BYTES:
-            raise InvalidRequest(f"{most_bytes} bytes are no chunk", subject)
+            raise InvalidRequest(f"{most_bytes} bytes is more than the maximum chunk size", subject)
         writer = self._writer(chunk_id, origin, most_bytes)
         with self._lock, grid_errors(subject):
             if chunk_id in self._writers or self._exists(chunk_id):
-                raise _exists_already(chunk_id)
-            self._unwanted.pop(chunk_id, None)  # it went after all
+                raise _already_exists(chunk_id)
+            self._to_retry.pop(chunk_id, None)  # the old file is gone after all
             if writer.outstanding_bytes > self._space()[1]:
-                raise _no_room(chunk_id)
+                raise _no_space(chunk_id)
             self._writers[chunk_id] = writer
         writer.open()
         return writer
@@ -132,36 +132,38 @@ class Store:
     def store(
         self, chunks: Sequence[tuple[Chunk, wire.ChunkOrigin, Bytes]]
     ) -> list[GridError | None]:
-        """Store small chunks, whole, with one sync.
+        """Store complete small chunks with one sync.
 
-        :returns: for each None once it survives every crash (R16), or why it was not stored.
-        :raises DiskFailed: where the disk does not even say what it has, or how much space.
+        :returns: for each chunk, None if it is durable (R16), or else the error.
+        :raises DiskFailed: if the disk cannot even report its contents or free space.
         """
         errors: list[GridError | None] = [None] * len(chunks)
         contents: dict[int, Content] = {}
-        room = self.space()[1]
+        available = self.space()[1]
         with grid_errors(self._folder):
             known = {chunk.id for chunk, _, _ in chunks if self._exists(chunk.id)}
         for place, (chunk, origin, data) in enumerate(chunks):
             try:
                 if chunk.id in known:
-                    raise _exists_already(chunk.id)
+                    raise _already_exists(chunk.id)
                 if chunk.length > self.small_bytes:
-                    raise InvalidRequest("this is no small chunk", chunk.id.hex())
+                    raise InvalidRequest(
+                        "the chunk is too large to be stored in a batch", chunk.id.hex()
+                    )
                 content = whole_content(self._grid_id, chunk, origin, data)
                 size = content.size
-                if size > room:
-                    raise _no_room(chunk.id)
+                if size > available:
+                    raise _no_space(chunk.id)
             except GridError as error:
                 errors[place] = error
             else:
                 contents[place] = content
                 known.add(chunk.id)
-                room -= size
+                available -= size
         if contents:
             with self._lock:
                 for content in contents.values():
-                    self._unwanted.pop(content.chunk.id, None)  # it went after all
+                    self._to_retry.pop(content.chunk.id, None)  # the old file is gone after all
             written = self._small.write(list(contents.values()))
             for place, outcome in zip(contents, written, strict=True):
                 errors[place] = outcome
@@ -185,17 +187,17 @@ class Store:
             origin=origin,
             most_bytes=most_bytes,
             temporary=self._path(f"tmp/{subject}"),
-            sealed=self._path(_shelved(chunk_id)),
-            make_folder=lambda: self._make_shelf(subject[-2:]),
+            sealed=self._path(_chunk_path(chunk_id)),
+            make_folder=lambda: self._make_shard(subject[-2:]),
             remove=lambda: self.remove(chunk_id),
             ended=lambda: self._forget(chunk_id),
         )
 
     def open_reader(self, chunk: Chunk) -> ChunkReader:
-        """Open a sealed chunk.
+        """Open a sealed chunk for reading.
 
-        :raises NoSuchChunk: where it is not here.
-        :raises DiskFailed: where it cannot be opened.
+        :raises NoSuchChunk: if the chunk is not in this store.
+        :raises DiskFailed: if the chunk cannot be opened.
         """
         with grid_errors(chunk.id.hex()):
             if chunk.id in self._small:
@@ -212,17 +214,19 @@ class Store:
         return ChunkReader(file, chunk, bytes_at, bytes_at + chunk.length, reopen)
 
     def read(self, chunk: Chunk, offset: int, length: int) -> bytes:
-        """As :meth:`ChunkReader.pread`."""
+        """Read a range of a chunk without verifying it. See :meth:`ChunkReader.pread` for
+        errors.
+        """
         with closing(self.open_reader(chunk)) as reader:
             return reader.pread(length, offset)
 
     def header(self, chunk_id: ChunkId) -> wire.ChunkHeader:
-        """What a sealed chunk says of itself.
+        """Return the header of a sealed chunk.
 
-        :raises NoSuchChunk: where it is not here.
-        :raises IntegrityError: where its header or the length of its file is damaged.
-        :raises UnsupportedVersion: where a newer release wrote it.
-        :raises DiskFailed: where it cannot be read.
+        :raises NoSuchChunk: if the chunk is not in this store.
+        :raises IntegrityError: if the header is damaged or the file has the wrong size.
+        :raises UnsupportedVersion: if a newer release wrote the chunk.
+        :raises DiskFailed: if the chunk cannot be read.
         """
         with grid_errors(chunk_id.hex()):
             if chunk_id in self._small:
@@ -230,120 +234,125 @@ class Store:
             return self._header(chunk_id)
 
     def verify(self, chunk: Chunk) -> None:
-        """Read all of a chunk, from the disk and not from memory, and check it.
+        """Read a whole chunk from disk, bypassing the page cache, and verify it.
 
-        :raises NoSuchChunk: where it is not here.
-        :raises IntegrityError: where anything of it does not match its digest, or cannot be read.
-        :raises DiskFailed: where the disk failed, which says nothing about the chunk.
+        :raises NoSuchChunk: if the chunk is not in this store.
+        :raises IntegrityError: if any part is unreadable or does not match its digest.
+        :raises DiskFailed: if the disk failed, which does not imply that the chunk is damaged.
         """
         if Chunk.from_wire(self.header(chunk.id).chunk) != chunk:
-            raise IntegrityError("the chunk on disk is another one", chunk.id.hex())
+            raise IntegrityError(
+                "the header on disk does not match the expected chunk", chunk.id.hex()
+            )
         with closing(self.open_reader(chunk)) as reader:
             reader.uncache()
             reader.give_way()
             verifier = BlockVerifier(chunk, reader.block_digests())
             for offset in range(0, chunk.length, _VERIFY_BYTES):
                 verifier.check(offset // BLOCK_BYTES, reader.pread(_VERIFY_BYTES, offset))
-            reader.uncache()  # nobody asked for it: it must not push out what is asked for
+            reader.uncache()  # do not displace data that clients are reading
 
     def quarantine(self, chunk_id: ChunkId, reason: str) -> None:
-        """Put a damaged chunk aside, durably, so that a good replica can take its place.
+        """Durably move a damaged chunk to quarantine, so that a good replica can replace it.
 
-        Nothing where it is not here. What is in quarantine stays until a person removes it. Where
-        the disk cannot be written, it stays until :meth:`tidy` succeeds or it is loaded again.
+        An unknown chunk is ignored. Quarantined files stay until the operator removes them. If the
+        disk cannot be written, the chunk stays until :meth:`tidy` succeeds or the store is
+        reloaded.
         """
-        with self._tried_again(chunk_id, reason):
+        with self._retry_on_error(chunk_id, reason):
             self._quarantine(chunk_id, reason)
 
     def remove(self, chunk_id: ChunkId) -> None:
-        """Remove a chunk for good; nothing where it is not here.
+        """Delete a chunk, ignoring an unknown id.
 
-        The removal is not synced: after a loss of power the chunk may be here again. Where the
-        disk cannot be written, it stays until :meth:`tidy` succeeds or it is loaded again.
+        The deletion is not synced, so the chunk may reappear after a power loss. If the disk cannot
+        be written, the chunk stays until :meth:`tidy` succeeds or the store is reloaded.
         """
-        with self._tried_again(chunk_id, None):
+        with self._retry_on_error(chunk_id, None):
             self._remove(chunk_id)
 
     def tidy(self) -> None:
-        """Try again what could not be taken away, as the disk failed."""
+        """Retry the removals and quarantines that failed because of disk errors."""
         self._sweep()
-        for chunk_id in list(self._unwanted):
-            # Under the lock: nobody may begin to write the chunk anew while its old file goes.
+        for chunk_id in list(self._to_retry):
+            # Hold the lock so that no writer recreates the chunk while its old file is removed.
             with self._lock:
-                if chunk_id not in self._unwanted:
+                if chunk_id not in self._to_retry:
                     continue
-                reason = self._unwanted[chunk_id]
+                reason = self._to_retry[chunk_id]
                 with suppress(OSError):
                     if reason is None:
                         self._remove(chunk_id)
                     else:
                         self._quarantine(chunk_id, reason)
-                    del self._unwanted[chunk_id]
+                    del self._to_retry[chunk_id]
 
     def locate(self, chunk_id: ChunkId) -> tuple[str, int]:
-        """The file within the data folder that has a sealed chunk, and its first byte there.
+        """Return a sealed chunk's file, relative to the data folder, and the offset of its data.
 
-        :raises NoSuchChunk: where a small one went meanwhile.
+        :raises NoSuchChunk: if a small chunk was removed meanwhile.
         """
         if chunk_id in self._small:
             where, entry = self._small.place(chunk_id)
             return where.path[len(self._folder) + 1 :], entry.bytes_at
-        return _shelved(chunk_id), HEADER_BYTES
+        return _chunk_path(chunk_id), HEADER_BYTES
 
     def compact(self, most_bytes: int) -> tuple[bool, list[Chunk]]:
-        """A step of giving back the space that removed small chunks took.
+        """Run one step of segment compaction.
 
-        :returns: whether there may be more to do at once; and chunks that were found damaged.
-        :raises DiskFailed: where the disk cannot be written.
+        :returns: whether more work may be ready, and the chunks found damaged.
+        :raises DiskFailed: if the disk cannot be written.
         """
         with grid_errors(self._folder):
             return self._small.compact(most_bytes, self.space()[1])
 
     def ids(self) -> list[ChunkId]:
-        """Of all sealed chunks.
+        """Return the ids of all sealed chunks.
 
-        :raises DiskFailed: where the folders cannot be read.
+        :raises DiskFailed: if the folders cannot be read.
         """
         with grid_errors(self._folder):
-            return [*self._shelved_ids(), *self._small.ids()]
+            return [*self._file_ids(), *self._small.ids()]
 
     def space(self) -> tuple[int, int]:
-        """The capacity in bytes, and how much of it new chunks may take.
+        """Return the capacity and the space available for new chunks, in bytes.
 
-        :raises DiskFailed: where the disk does not say.
+        :raises DiskFailed: if the disk cannot report them.
         """
         with self._lock, grid_errors(self._folder):
             return self._space()
 
     def _space(self) -> tuple[int, int]:
         capacity, free = self._disk.space(self._folder)
-        promised = sum(writer.outstanding_bytes for writer in self._writers.values())
-        return capacity, max(0, free - self._reserve_bytes - promised)
+        reserved = sum(writer.outstanding_bytes for writer in self._writers.values())
+        return capacity, max(0, free - self._reserve_bytes - reserved)
 
     def _sweep(self) -> None:
-        """Remove the files of writers that ended and could not do it."""
+        """Remove temporary files that finished writers failed to remove."""
         with self._lock, suppress(OSError):
             for name in self._disk.names(self._path("tmp")):
                 if not (_ID.fullmatch(name) and ChunkId(bytes.fromhex(name)) in self._writers):
                     self._disk.remove(self._path(f"tmp/{name}"))
 
     @contextmanager
-    def _tried_again(self, chunk_id: ChunkId, reason: str | None) -> Iterator[None]:
+    def _retry_on_error(self, chunk_id: ChunkId, reason: str | None) -> Iterator[None]:
         try:
             yield
         except OSError as error:
             self.log.warn(
-                "{chunk} stays where it is for now: {error}", chunk=chunk_id.hex(), error=error
+                "could not remove or quarantine {chunk} (will retry): {error}",
+                chunk=chunk_id.hex(),
+                error=error,
             )
             with self._lock:
-                self._unwanted[chunk_id] = reason
+                self._to_retry[chunk_id] = reason
 
     def _clean_up(self) -> None:
         for name in self._disk.names(self._path("tmp")):
             self._disk.remove(self._path(f"tmp/{name}"))
-        # A process that was killed may have left shelves whose names are not durable yet.
+        # A killed process may have left shard folders whose directory entries are not durable.
         self._disk.sync_folder(self._path("chunks"))
-        self._shelves = set(self._shelf_names())
+        self._shards = set(self._shard_names())
 
     def _load(self, chunk_id: ChunkId) -> Chunk | None:
         try:
@@ -353,14 +362,14 @@ class Store:
             self.damaged.append(chunk_id)
             return None
 
-    def _shelved_ids(self) -> Iterator[ChunkId]:
-        for shelf in self._shelf_names():
-            for name in self._disk.names(self._path(f"chunks/{shelf}")):
-                if _ID.fullmatch(name) and name[-2:] == shelf:  # others are not ours
+    def _file_ids(self) -> Iterator[ChunkId]:
+        for shard in self._shard_names():
+            for name in self._disk.names(self._path(f"chunks/{shard}")):
+                if _ID.fullmatch(name) and name[-2:] == shard:  # ignore foreign files
                     yield ChunkId(bytes.fromhex(name))
 
-    def _shelf_names(self) -> list[str]:
-        return [one for one in self._disk.names(self._path("chunks")) if _SHELF.fullmatch(one)]
+    def _shard_names(self) -> list[str]:
+        return [one for one in self._disk.names(self._path("chunks")) if _SHARD.fullmatch(one)]
 
     def _header(self, chunk_id: ChunkId) -> wire.ChunkHeader:
         subject = chunk_id.hex()
@@ -369,18 +378,18 @@ class Store:
             size = file.size()
         header = decode_header(page, subject)
         if (header.grid_id, header.chunk.id) != (self._grid_id, chunk_id):
-            raise IntegrityError("the file has the header of another chunk", subject)
+            raise IntegrityError("the chunk file has the header of a different chunk", subject)
         if size != file_bytes(header.chunk.length):
-            raise IntegrityError("the file of the chunk has another length", subject)
+            raise IntegrityError("the chunk file has the wrong size", subject)
         return header
 
     def _open(self, chunk_id: ChunkId) -> File:
         try:
             with damage(chunk_id.hex()):
-                return self._disk.open(self._path(_shelved(chunk_id)))
+                return self._disk.open(self._path(_chunk_path(chunk_id)))
         except FileNotFoundError:
             if not self._disk.exists(self._path("chunks")):
-                raise  # the whole disk is missing, which says nothing about the chunk (R20)
+                raise  # the whole disk is missing, which does not mean that the chunk is lost (R20)
             raise NoSuchChunk("the chunk is not on this server", chunk_id.hex()) from None
 
     def _remove(self, chunk_id: ChunkId) -> None:
@@ -388,7 +397,7 @@ class Store:
             if chunk_id in self._small:
                 self._small.remove([chunk_id])
             else:
-                self._disk.remove(self._path(_shelved(chunk_id)))
+                self._disk.remove(self._path(_chunk_path(chunk_id)))
 
     def _quarantine(self, chunk_id: ChunkId, reason: str) -> None:
         target = first = self._path(f"quarantine/{chunk_id.hex()}")
@@ -396,7 +405,7 @@ class Store:
         while self._disk.exists(target):  # an earlier replica of the same chunk
             count += 1
             target = f"{first}.{count}"
-        source = self._path(_shelved(chunk_id))
+        source = self._path(_chunk_path(chunk_id))
         if not self._small.quarantine(chunk_id, target):
             try:
                 self._disk.rename(source, target)
@@ -404,17 +413,17 @@ class Store:
                 return
             self._disk.sync_folder(self._path("quarantine"))
             self._disk.sync_folder(source.rpartition("/")[0])
-        self.log.warn("{chunk} is in quarantine: {reason}", chunk=chunk_id.hex(), reason=reason)
+        self.log.warn("quarantined {chunk}: {reason}", chunk=chunk_id.hex(), reason=reason)
 
     def _exists(self, chunk_id: ChunkId) -> bool:
-        return chunk_id in self._small or self._disk.exists(self._path(_shelved(chunk_id)))
+        return chunk_id in self._small or self._disk.exists(self._path(_chunk_path(chunk_id)))
 
-    def _make_shelf(self, shelf: str) -> None:
+    def _make_shard(self, shard: str) -> None:
         with self._lock:
-            if shelf not in self._shelves:
-                self._disk.make_folders(self._path(f"chunks/{shelf}"))
-                self._disk.sync_folder(self._path("chunks"))  # it may be of a process that is gone
-                self._shelves.add(shelf)
+            if shard not in self._shards:
+                self._disk.make_folders(self._path(f"chunks/{shard}"))
+                self._disk.sync_folder(self._path("chunks"))  # it may exist but be unsynced
+                self._shards.add(shard)
 
     def _forget(self, chunk_id: ChunkId) -> None:
         with self._lock:
@@ -424,17 +433,21 @@ class Store:
         return f"{self._folder}/{relative}"
 
 
-def _shelved(chunk_id: ChunkId) -> str:
-    """The file of a chunk that has one of its own."""
+def _chunk_path(chunk_id: ChunkId) -> str:
+    """Return the relative path of a chunk that has its own file."""
     name = chunk_id.hex()
     return f"chunks/{name[-2:]}/{name}"
 
 
-def _exists_already(chunk_id: ChunkId) -> GridError:
+def _already_exists(chunk_id: ChunkId) -> GridError:
     return InvalidRequest(
-        "the chunk exists already", chunk_id.hex(), advice="take a new id for every try"
+        "the chunk already exists", chunk_id.hex(), advice="use a new chunk id for every attempt"
     )
 
 
-def _no_room(chunk_id: ChunkId) -> GridError:
-    return NoSpace("no room for the chunk", chunk_id.hex(), advice="free or add space")
+def _no_space(chunk_id: ChunkId) -> GridError:
+    return NoSpace(
+        "not enough disk space for the chunk",
+        chunk_id.hex(),
+        advice="free some space or add a disk",
+    )

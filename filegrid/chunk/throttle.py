@@ -1,7 +1,7 @@
-"""How fast replicas are made here: evenly, within a limit, and slower while clients are served.
+"""Throttle re-replication to an even rate, which is lower while clients are being served.
 
-A disk and a link that are busy with a burst make everybody else wait until it is over. So a limit
-is kept from one piece to the next, not from one second to the next.
+A burst on a disk or a link delays every other request until it ends, so the limit is enforced for
+each piece of data rather than for each second.
 """
 
 from __future__ import annotations
@@ -13,20 +13,21 @@ from filegrid.model import CRITICAL_FACTOR
 from filegrid.runtime import Runtime
 
 YIELDING_BYTES_PER_SECOND = 64.0 * 1024 * 1024
-"""The most that comes over the network while clients are served. What is read from a file of this
-machine takes a third of the processor's time, and they hardly notice it at any pace. With 128 MiB
-their slowest reads took twice as long; 32 MiB helped nobody, nor did reading back more slowly."""
+"""The limit on network copies while clients are being served. Copies from a local file are exempt:
+they take a third of the CPU time, and clients hardly notice them at any rate. At 128 MiB/s the
+slowest client reads took twice as long. Neither 32 MiB/s nor a slower read-back helped.
+"""
 
 MIN_PAUSE_SECONDS = 0.004
-"""Shorter ones are put together: a timer is not finer than that."""
+"""Shorter pauses are accumulated, because timers are not more precise than this."""
 
 _MIB = 1024 * 1024
 
 
-class Pace:
-    """Says how long to pause after what came, for all copies of this server together.
+class RepairThrottle:
+    """A rate limiter that all copies to this server share.
 
-    :param mib_per_second: the limit; 0: none at all, whoever is served meanwhile.
+    :param mib_per_second: the limit. 0 disables throttling, even while clients are being served.
     """
 
     def __init__(self, runtime: Runtime, meter: Meter, mib_per_second: float) -> None:
@@ -36,9 +37,9 @@ class Pace:
         self._free_at = 0.0
 
     def spend(self, length: int, *, critical: bool, nearby: bool = False) -> float:
-        """So many bytes came; returns for how many seconds no more should come.
+        """Account for `length` received bytes, and return how many seconds to pause.
 
-        :param nearby: from a file of this machine.
+        :param nearby: whether the data came from a file on this machine.
         """
         rate = self._bytes_per_second
         if self._meter.serves_clients and rate < math.inf and not nearby:
@@ -49,7 +50,7 @@ class Pace:
         return self._left()
 
     async def ready(self) -> None:
-        """Return when more may come."""
+        """Wait until more data may be received."""
         while seconds := self._left():
             await self._runtime.sleep(seconds)
 

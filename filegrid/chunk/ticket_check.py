@@ -1,9 +1,9 @@
-"""The gate: lets clients read and write chunks here, where the grid has grants only with a ticket.
+"""Access control for chunks: if the grid has grants, clients need a ticket to read or write.
 
-:mod:`filegrid.auth.tickets` says what tickets are. What they are checked with comes with the
-    heartbeats of the leading head, and is kept in a file, so that a server that starts where no
-    head is there opens to nobody: a page (:mod:`filegrid.storage.header`) of ``FGticket`` with
-    ``TicketKeys`` of ``values.proto``.
+:mod:`filegrid.auth.tickets` describes tickets. The keys that verify them arrive with the leader's
+    heartbeats and are stored in a file, so that a server that starts while no head is up still
+    enforces them. The file is a header page (:mod:`filegrid.storage.header`) with the magic
+    ``FGticket``, containing ``TicketKeys`` from ``values.proto``.
 """
 
 from __future__ import annotations
@@ -28,22 +28,24 @@ _FORMAT_VERSION = TICKETS.newest
 _MAGIC = b"FGticket"
 
 _NODES = HEADS | CHUNK_SERVERS
-"""Who needs no ticket: their certificates open chunks."""
+"""The roles that need no ticket, because their certificates grant access to all chunks."""
 
-TOLD_SECONDS = 60.0
-"""Between two lines of the log about one client and one reason: he may try thousands of chunks."""
+LOG_INTERVAL_SECONDS = 60.0
+"""The minimum interval between log lines for one client and reason. A client may try thousands of
+chunks.
+"""
 
-MAX_TOLD = 1000
-"""Clients and reasons that are remembered for that."""
+MAX_LOGGED = 1000
+"""The number of (client, reason) pairs remembered for rate-limiting the log."""
 
 _log = Logger()
 
 
-class Gate:
-    """Of one chunk server.
+class TicketChecker:
+    """Verifies the chunk tickets that clients present to one chunk server.
 
-    :param path: of its file, in a data folder.
-    :param seconds: the time of a monotonic clock.
+    :param path: the key file in the data folder.
+    :param seconds: a monotonic clock.
     """
 
     def __init__(self, disk: Disk, path: str, seconds: Callable[[], float]) -> None:
@@ -51,87 +53,92 @@ class Gate:
         self._path = path
         self._seconds = seconds
         self._storing = threading.Lock()
-        self._stored = self._told = Keys()
+        self._stored = self._keys = Keys()
         self._refusals: dict[tuple[str, str], float] = {}
 
     @property
     def is_closed(self) -> bool:
         """Whether clients need tickets."""
-        return bool(self._told)
+        return bool(self._keys)
 
-    # What it is told.
+    # Ticket keys.
 
     def load(self) -> None:
-        """Read what was stored; without a file no tickets were ever needed.
+        """Load the stored keys. A missing file means that tickets were never required.
 
-        :raises IntegrityError: where the file is damaged.
-        :raises UnsupportedVersion: where a newer release wrote it.
-        :raises DiskFailed: where it cannot be read.
+        :raises IntegrityError: if the file is damaged.
+        :raises UnsupportedVersion: if a newer release wrote the file.
+        :raises DiskFailed: if the file cannot be read.
         """
         with grid_errors(self._path):
             try:
                 content = read_file(self._disk, self._path)
             except FileNotFoundError:
                 return
-        self._stored = self._told = _decode(content, self._path)
+        self._stored = self._keys = _decode(content, self._path)
 
     def learn(self, keys: TicketKeys) -> bool:
-        """What the leading head says; without secrets nobody needs a ticket.
+        """Apply the leader's keys. If they contain no secrets, tickets are not required.
 
-        :returns: whether :meth:`store` is to follow.
+        :returns: whether :meth:`store` must be called.
         """
-        told = Keys.from_wire(keys)
-        if bool(told) is not bool(self._told):
-            _log.info("clients need {what}", what="tickets" if told else "no tickets")
-        self._told = told
-        return told != self._stored
+        current = Keys.from_wire(keys)
+        if bool(current) is not bool(self._keys):
+            _log.info(
+                "clients now need {what} to access chunks",
+                what="tickets" if current else "no tickets",
+            )
+        self._keys = current
+        return current != self._stored
 
     def store(self) -> None:
-        """Keep what was learned. Blocks.
+        """Write the current keys to disk. This call blocks.
 
-        :raises NoSpace: where the disk is full.
-        :raises DiskFailed: where it failed.
+        :raises NoSpace: if the disk is full.
+        :raises DiskFailed: if the write failed.
         """
         with self._storing, grid_errors(self._path):
-            told = self._told
-            if told != self._stored:
-                replace_file(self._disk, self._path, _encode(told), beside=NODE_FILE)
-                self._stored = told
+            current = self._keys
+            if current != self._stored:
+                replace_file(self._disk, self._path, _encode(current), beside=NODE_FILE)
+                self._stored = current
 
-    # Who passes.
+    # Access checks.
 
     def needs_ticket(self, peer: Identity) -> bool:
-        return bool(self._told) and peer.role not in _NODES
+        return bool(self._keys) and peer.role not in _NODES
 
     def check_reader(self, peer: Identity, chunk_id: bytes, ticket: bytes) -> None:
-        """:raises TicketRefused: where somebody may not read a chunk; he is to ask a head.
-        :raises Unavailable: where we cannot know.
+        """Check that a peer may read a chunk.
+
+        :raises TicketRefused: if it may not. The client should ask a head for a new ticket.
+        :raises Unavailable: if this server cannot verify the ticket.
         """
         if self.needs_ticket(peer):
             self._check(peer, chunk_id, ticket, chunk_id)
 
     def check_writer(self, peer: Identity, chunk_id: bytes, ticket: bytes) -> None:
-        """As :meth:`check_reader`, for who wants to store it."""
+        """Check that a peer may write a chunk. The errors are those of :meth:`check_reader`."""
         if self.needs_ticket(peer):
             self._check(peer, session_part(chunk_id), ticket, chunk_id)
 
     def _check(self, peer: Identity, what: bytes, ticket: bytes, chunk_id: bytes) -> None:
         try:
-            period = self._told.check(ticket, what, peer.name)
+            period = self._keys.check(ticket, what, peer.name)
         except GridError as error:
-            self._tell(peer, error)
+            self._log_refusal(peer, error)
             raise error.about(chunk_id.hex()) from None
-        if period > self._told.period:  # a head made the ticket: so late it is
-            self._told = replace(self._told, period=period)
+        if period > self._keys.period:  # a valid ticket proves that its period has begun
+            self._keys = replace(self._keys, period=period)
 
-    def _tell(self, peer: Identity, error: GridError) -> None:
+    def _log_refusal(self, peer: Identity, error: GridError) -> None:
         now, key = self._seconds(), (peer.name, error.what)
-        if now - self._refusals.get(key, -TOLD_SECONDS) < TOLD_SECONDS:
+        if now - self._refusals.get(key, -LOG_INTERVAL_SECONDS) < LOG_INTERVAL_SECONDS:
             return
-        if len(self._refusals) >= MAX_TOLD:
+        if len(self._refusals) >= MAX_LOGGED:
             self._refusals.clear()
         self._refusals[key] = now
-        _log.info("{peer} was refused a chunk: {reason}", peer=peer, reason=error.what)
+        _log.info("denied {peer} access to a chunk: {reason}", peer=peer, reason=error.what)
 
 
 def _encode(keys: Keys) -> bytes:
@@ -144,9 +151,9 @@ def _decode(content: bytes, path: str) -> Keys:
         content,
         _MAGIC,
         _FORMAT_VERSION,
-        kind="file with which tickets are checked",
+        kind="ticket key file",
         subject=path,
-        advice="move this file aside and start again: the leading head says it anew; until then"
-        " every client may read here",
+        advice="move this file aside and restart; any client can read chunks from this server "
+        "until the leader sends the keys again",
     )
     return Keys.from_wire(TicketKeys.FromString(body))

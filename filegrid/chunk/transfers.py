@@ -1,4 +1,4 @@
-"""The data plane of a chunk server: chunks come in and go out, and are looked at."""
+"""The data plane of a chunk server: write, read and inspect chunks."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from filegrid.chunk.open_files import OpenFiles
 from filegrid.chunk.reader import ChunkReader
 from filegrid.chunk.receiver import Forwarder, begin, receiver_for
 from filegrid.chunk.scrub import Scrub
-from filegrid.chunk.ticket_check import Gate
+from filegrid.chunk.ticket_check import TicketChecker
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import (
     GridError,
@@ -43,33 +43,35 @@ from filegrid.runtime import Bytes, Runtime
 from filegrid.trace import part
 
 PIECE_BYTES = 256 * 1024
-"""Sent as one frame."""
+"""The size of one outgoing data frame."""
 
 SHORT_BYTES = 256 * 1024
-"""Up to this much goes out in one piece; from memory it is read where we are, as a change of
-threads takes longer."""
+"""Reads up to this size are sent in one piece. Cached data is read on the reactor thread, which is
+faster than a thread hand-off.
+"""
 
 MAX_BATCH_BYTES = 512 * 1024
-"""Read by one call of a thread; less, and handing over costs more than the work. A transfer holds
-two."""
+"""The size of one read in a worker thread. With less, the hand-off costs more than the read. A
+transfer buffers two of these.
+"""
 
 MAX_INSPECTED = 256
-"""Replicas in one question: the answer fits in a frame's header."""
+"""The most replicas per inspection request, so that the response fits in a frame header."""
 
-VERIFIED_TOGETHER = 16
-"""Replicas read by one call of a thread: for small ones, handing over costs more than the work."""
+VERIFY_BATCH_CHUNKS = 16
+"""The number of replicas verified per worker call, which amortizes the hand-off for small ones."""
 
 READERS = CLIENTS | CHUNK_SERVERS
 WRITERS = READERS | HEADS
-"""Heads keep backups of the metadata on the chunk servers, and pass on what came with names."""
+"""The roles that may write. Heads write metadata backups and flush inline data."""
 
 _log = Logger()
 
 
 class Transfers:
-    """Moves chunks between the store and those who ask, clients and peers.
+    """The handlers that move chunks between the store and clients or other servers.
 
-    :ivar scrub: keeps when each replica was verified last.
+    :ivar scrub: records when each replica was last verified.
     """
 
     scrub: Scrub
@@ -81,7 +83,7 @@ class Transfers:
         inventory: Inventory,
         pool: DataPool,
         meter: Meter,
-        gate: Gate,
+        gate: TicketChecker,
         *,
         name: str,
     ) -> None:
@@ -90,27 +92,27 @@ class Transfers:
         self._inventory = inventory
         self._pool = pool
         self._meter = meter
-        self._gate = gate
+        self._tickets = gate
         self._name = name
         self._verifying = DeferredLock()
         self._open_files = OpenFiles(runtime.clock, inventory)
 
     def close(self) -> None:
-        """The files that are open in case somebody reads on."""
+        """Close the cached chunk files."""
         self._open_files.close()
 
-    # Coming in.
+    # Writes.
 
     @answers(WRITERS, wire.WriteChunk)
     async def write(self, caller: Caller, request: wire.WriteChunk) -> wire.Written:
-        """Store a chunk and pass it on (R16: answered once it is durable here and behind us)."""
-        self._gate.check_writer(caller.peer, request.chunk_id, request.ticket)
-        intake = receiver_for(caller.link, self._runtime.clock, self._meter)
-        caller.receive_into(intake)
-        onward = _Onward(list(request.next))
+        """Store and forward a chunk. Respond once it is durable here and downstream (R16)."""
+        self._tickets.check_writer(caller.peer, request.chunk_id, request.ticket)
+        receiver = receiver_for(caller.link, self._runtime.clock, self._meter)
+        caller.receive_into(receiver)
+        downstream = _Downstream(list(request.next))
         try:
             with self._meter.transfer(caller.peer.name):
-                await self._open_next(onward, request, caller.call.timeout_ms / 1000)
+                await self._open_next(downstream, request, caller.call.timeout_ms / 1000)
                 writer = await begin(
                     self._runtime.threads,
                     self._store,
@@ -118,17 +120,19 @@ class Transfers:
                     request.origin,
                     request.most_bytes,
                 )
-                forward = Forwarder(onward.link, onward.exchange) if onward.exchange else None
-                chunk = await intake.run(writer, self._runtime.threads, forward, self._admit)
+                forward = (
+                    Forwarder(downstream.link, downstream.exchange) if downstream.exchange else None
+                )
+                chunk = await receiver.run(writer, self._runtime.threads, forward, self._admit)
         except Exception as error:
             self._store.blame(ChunkId(request.chunk_id), error)
-            intake.close()
-            onward.drop(self._pool)
+            receiver.close()
+            downstream.drop(self._pool)
             raise
-        copies = 2 if onward.exchange else 1
+        copies = 2 if downstream.exchange else 1
         self._meter.moved(network_bytes=copies * chunk.length, disk_bytes=chunk.length)
         with part("next server", is_others=True):
-            written = await onward.outcome(self._pool)
+            written = await downstream.outcome(self._pool)
         written.stored.insert(0, self._name)
         written.length, written.digest = chunk.length, chunk.digest
         return written
@@ -138,18 +142,20 @@ class Transfers:
 
     @answers(WRITERS, wire.StoreChunks)
     async def store(self, caller: Caller, request: wire.StoreChunks) -> wire.Stored:
-        """Store small chunks that come together (R16: answered once they are durable here)."""
+        """Store a batch of small chunks. Respond once they are durable on this server (R16)."""
         chunks = [Chunk.from_wire(one.chunk) for one in request.chunks]
         for chunk_id in {session_part(chunk.id): chunk.id for chunk in chunks}.values():
-            self._gate.check_writer(caller.peer, chunk_id, request.ticket)
+            self._tickets.check_writer(caller.peer, chunk_id, request.ticket)
         size = sum(chunk.length for chunk in chunks)
         if size > small_batch.MAX_BYTES or len(chunks) > small_batch.MAX_CHUNKS:
-            raise InvalidRequest(f"{len(chunks)} chunks of {size} bytes at once", self._name)
-        coming = small_batch.SmallBatch(self._runtime.clock, size)
-        caller.receive_into(coming)
+            raise InvalidRequest(
+                f"the batch of {len(chunks)} chunks and {size} bytes is too large", self._name
+            )
+        batch = small_batch.SmallBatch(self._runtime.clock, size)
+        caller.receive_into(batch)
         with self._meter.transfer(caller.peer.name):
             with part("receiving", is_others=True):
-                data, at = await coming.whole(), 0
+                data, at = await batch.whole(), 0
             parts = []
             for chunk, one in zip(chunks, request.chunks, strict=True):
                 parts.append((chunk, one.origin, data[at : at + chunk.length]))
@@ -167,7 +173,7 @@ class Transfers:
     async def _keep(
         self, parts: Sequence[tuple[Chunk, wire.ChunkOrigin, memoryview]]
     ) -> list[GridError | None]:
-        """To the end, also where the client is gone: what is on disk must be known here."""
+        """Store and register chunks. This must finish even if the client disconnects."""
         errors = await self._runtime.threads.run(self._store.store, parts)
         stored = [part[0] for part, error in zip(parts, errors, strict=True) if error is None]
         if stored:
@@ -175,20 +181,20 @@ class Transfers:
         return errors
 
     async def _open_next(
-        self, onward: _Onward, request: wire.WriteChunk, waited_for: float
+        self, downstream: _Downstream, request: wire.WriteChunk, waited_for: float
     ) -> None:
-        """Begin the same write at the next server; where that fails, go on without those behind.
+        """Start the same write on the next server. On failure, continue without the later ones.
 
-        :param waited_for: how many seconds of our silence end the write.
+        :param waited_for: the sender's timeout for this server, in seconds.
         """
         if not request.next:
             return
         hop, *rest = request.next
         try:
-            onward.address = Address.parse(hop.address)
-            onward.link = await self._pool.acquire(onward.address)
+            downstream.address = Address.parse(hop.address)
+            downstream.link = await self._pool.acquire(downstream.address)
         except GridError as error:
-            onward.error, onward.unreached = error, True
+            downstream.error, downstream.unreached = error, True
             return
         try:
             same = wire.WriteChunk(
@@ -198,50 +204,55 @@ class Transfers:
                 most_bytes=request.most_bytes,
             )
             silence_seconds = max_silence_seconds(len(rest), waited_for or math.inf)
-            onward.began(onward.link.open(same, timeout_seconds=silence_seconds))
+            downstream.began(downstream.link.open(same, timeout_seconds=silence_seconds))
         except GridError as error:
-            onward.error = error
+            downstream.error = error
 
-    # Going out.
+    # Reads.
 
     @answers(READERS, wire.ReadChunk)
     async def read(self, caller: Caller, request: wire.ReadChunk) -> frame_pb2.Done:
-        """Send block digests and blocks as they are on disk: the reader verifies (R21)."""
-        self._gate.check_reader(caller.peer, request.chunk_id, request.ticket)
+        """Send block digests and data unverified, because the reader verifies them (R21)."""
+        self._tickets.check_reader(caller.peer, request.chunk_id, request.ticket)
         chunk = self._find(request.chunk_id)
         length = 0
         for start, size in _ranges(request):
             length += size
             if start % BLOCK_BYTES or start + size > chunk.length:
                 raise InvalidRequest(
-                    f"bytes {start}+{size} of a chunk of {chunk.length}",
+                    f"cannot read {size} bytes at offset {start} of a chunk of {chunk.length} "
+                    "bytes",
                     chunk.id.hex(),
-                    advice="begin at a multiple of 64 KiB and end within the chunk",
+                    advice="the range must start at a multiple of 64 KiB and end within the chunk",
                 )
         if request.others and not (request.without_digests and length <= SHORT_BYTES):
-            raise InvalidRequest("several ranges are short, and without digests", chunk.id.hex())
+            raise InvalidRequest(
+                "a read of several ranges must be short and must omit digests", chunk.id.hex()
+            )
         with self._meter.transfer(caller.peer.name):
             try:
                 await self._send(caller, request, chunk)
             except IntegrityError:
-                await self.condemn(chunk, "its block digests are damaged")
+                await self.condemn(chunk, "its block digests failed verification")
                 raise
         self._meter.moved(network_bytes=length, disk_bytes=length)
         return frame_pb2.Done()
 
     @answers(WRITERS, wire.FetchChunks)
     async def fetch(self, caller: Caller, request: wire.FetchChunks) -> wire.Fetched:
-        """Send whole small chunks as they are on disk: the reader verifies (R21)."""
+        """Send whole small chunks unverified, because the reader verifies them (R21)."""
         answer, chunks = wire.Fetched(), []
         for chunk_id, ticket in zip_longest(request.chunk_ids, request.tickets, fillvalue=b""):
             try:
-                self._gate.check_reader(caller.peer, chunk_id, ticket)
+                self._tickets.check_reader(caller.peer, chunk_id, ticket)
                 chunks.append(self._find(chunk_id))
             except GridError as error:
                 answer.failures.add(chunk_id=chunk_id, fault=to_fault(error))
         size, count = sum(chunk.length for chunk in chunks), len(request.chunk_ids)
         if size > small_batch.MAX_BYTES or count > small_batch.MAX_CHUNKS:
-            raise InvalidRequest(f"{count} chunks of {size} bytes at once", self._name)
+            raise InvalidRequest(
+                f"the batch of {count} chunks and {size} bytes is too large", self._name
+            )
         with self._meter.transfer(caller.peer.name):
             found = await self._runtime.threads.run(self._store.read_many, chunks)
         pieces = []
@@ -274,7 +285,7 @@ class Transfers:
             while offset < end:
                 view = memoryview(await reading)
                 offset += len(view)
-                if offset < end:  # while this goes out, the next is read
+                if offset < end:  # read the next batch while this one is sent
                     reading = run(reader.pread, min(most, end - offset), offset)
                 for start in range(0, len(view), PIECE_BYTES):
                     await caller.send(view[start : start + PIECE_BYTES])
@@ -282,7 +293,7 @@ class Transfers:
             reading.addBoth(lambda _: reader.close())
 
     async def _send_short(self, caller: Caller, request: wire.ReadChunk, chunk: Chunk) -> None:
-        """All at once with the answer; what is in memory of an open file comes without a thread."""
+        """Send a short read with the response, without a thread if the data is cached."""
         found: list[Bytes] = []
         reader = self._open_files.get(chunk.id) if request.without_digests else None
         if reader is not None:
@@ -299,7 +310,7 @@ class Transfers:
         caller.attach([memoryview(data) for data in found])
 
     async def _read_short(self, request: wire.ReadChunk, chunk: Chunk) -> tuple[bytes, list[Bytes]]:
-        """To the end, also where nobody waits for it any more: the file is kept, or closed."""
+        """Read in a thread. This must finish even if cancelled, to cache or close the file."""
         run = self._runtime.threads.run
         reader, digests, found = await run(self._open_and_read, request, chunk)
         self._open_files.keep(reader)
@@ -329,29 +340,34 @@ class Transfers:
 
     @answers(READERS, wire.LendChunk)
     async def lend(self, caller: Caller, request: wire.LendChunk) -> wire.Lent:
-        """Let a reader on this machine read a chunk's file itself; it verifies as ever (R21)."""
-        self._gate.check_reader(caller.peer, request.chunk_id, request.ticket)
+        """Pass a chunk's file descriptor to a reader on this machine, which verifies it (R21)."""
+        self._tickets.check_reader(caller.peer, request.chunk_id, request.ticket)
         lending = self._runtime.lending
         if lending is None:
-            raise InvalidRequest("this server lends no files", self._name)
+            raise InvalidRequest(
+                "this server does not support passing file descriptors", self._name
+            )
         chunk = self._find(request.chunk_id)
         for_repair = caller.peer.role is Role.CHUNK
         opening = self._runtime.threads.run(self._open, chunk, for_repair)
         reader = await claimed(opening, ChunkReader.close)
-        if reader.shares_file and self._gate.needs_ticket(caller.peer):
+        if reader.shares_file and self._tickets.needs_ticket(caller.peer):
             reader.close()
-            raise NotPermitted("there are chunks of others in its file", chunk.id.hex())
+            raise NotPermitted(
+                "cannot pass a file descriptor for a file that also holds other chunks",
+                chunk.id.hex(),
+            )
         if not for_repair:
             self._meter.lent()
         return reader.lend(lending)
 
     @answers(READERS, wire.InspectChunks)
     async def inspect(self, caller: Caller, request: wire.InspectChunks) -> wire.Inspection:
-        """Where replicas lie and, where asked, whether all of each is as it should be."""
+        """Report the location of each replica, and verify it if the request asks for that." """
         if len(request.chunk_ids) > MAX_INSPECTED:
             raise InvalidRequest(f"at most {MAX_INSPECTED} chunks can be inspected at once")
         for chunk_id, ticket in zip_longest(request.chunk_ids, request.tickets, fillvalue=b""):
-            self._gate.check_reader(caller.peer, chunk_id, ticket)
+            self._tickets.check_reader(caller.peer, chunk_id, ticket)
         asked = [self._inventory.get(chunk_id) for chunk_id in request.chunk_ids]
         here = list(dict.fromkeys(chunk for chunk in asked if chunk is not None))
         errors: list[GridError | None] = [None] * len(here)
@@ -365,7 +381,7 @@ class Transfers:
         places = await self._runtime.threads.run(self._store.locate, good)
         times = await self.scrub.last_verified_ms(good)
         for chunk, place, verified_ms in zip(good, places, times, strict=True):
-            if isinstance(place, GridError):  # it went meanwhile
+            if isinstance(place, GridError):  # removed meanwhile
                 found[chunk].state = _state(place)
                 continue
             found[chunk].file, found[chunk].offset = place
@@ -377,7 +393,7 @@ class Transfers:
         )
 
     async def _verify_for(self, caller: Caller, chunks: Sequence[Chunk]) -> list[GridError | None]:
-        """Clients have their turn one after the other: it is long work for the disk."""
+        """Verify replicas, serializing client requests because they load the disk heavily."""
         if caller.peer.role is Role.HEAD:
             return await self.verify(chunks)
         await self._verifying.acquire()
@@ -387,15 +403,15 @@ class Transfers:
             self._verifying.release()
 
     async def verify(self, chunks: Sequence[Chunk]) -> list[GridError | None]:
-        """Read all of these replicas and compare; damaged ones are condemned.
+        """Read and verify replicas, and quarantine the damaged ones.
 
-        :returns: for each None where it is good, an :class:`IntegrityError` or
-            :class:`NoSuchChunk` where it is not, or another error where the disk failed, which
-            says nothing about the replica.
+        :returns: for each replica, None if it is good, :class:`IntegrityError` or
+            :class:`NoSuchChunk` if it is bad, or another error if the disk failed, which does not
+            imply that the replica is damaged.
         """
         outcomes: list[GridError | None] = []
-        for start in range(0, len(chunks), VERIFIED_TOGETHER):
-            some = chunks[start : start + VERIFIED_TOGETHER]
+        for start in range(0, len(chunks), VERIFY_BATCH_CHUNKS):
+            some = chunks[start : start + VERIFY_BATCH_CHUNKS]
             errors = await self._runtime.threads.run(self._store.verify_many, some)
             good = []
             for chunk, error in zip(some, errors, strict=True):
@@ -405,15 +421,15 @@ class Transfers:
                 elif isinstance(error, (IntegrityError, NoSuchChunk)):
                     await self.condemn(chunk, str(error))
                 else:
-                    _log.warn("{id} was not verified: {error}", id=chunk.id.hex(), error=error)
+                    _log.warn("could not verify {id}: {error}", id=chunk.id.hex(), error=error)
             await self.scrub.verified(good)
             outcomes += errors
         return outcomes
 
     async def condemn(self, chunk: Chunk, reason: str) -> None:
-        """Serve it no more, tell the heads, and set its file aside."""
+        """Stop serving a damaged replica, report it to the heads, and quarantine its file."""
         if self._inventory.condemn(chunk.id) is None:
-            return  # somebody else found it at the same time, or it was removed
+            return  # already reported by a concurrent request, or removed
         _log.error("{chunk} is damaged: {reason}", chunk=chunk.id.hex(), reason=reason)
         await self._runtime.threads.run(self._store.quarantine, chunk.id, reason)
 
@@ -424,8 +440,8 @@ class Transfers:
         return chunk
 
 
-class _Onward:
-    """The write at the rest of the pipeline: under way, failed, or none."""
+class _Downstream:
+    """The state of a write on the rest of the pipeline: in flight, failed or not needed."""
 
     link: Link
     address: Address
@@ -434,7 +450,7 @@ class _Onward:
         self._hops = hops
         self.exchange: Exchange | None = None
         self.error: GridError | None = None
-        self.unreached = False  # as no connection came up
+        self.unreached = False  # True if connecting failed
         self._written: wire.Written | None = None
         self._ended: Deferred[None] | None = None
 
@@ -451,7 +467,7 @@ class _Onward:
         self.error = failure.value
 
     async def outcome(self, pool: DataPool) -> wire.Written:
-        """What those behind us stored, and who did not."""
+        """Wait for the downstream servers, and return which stored the chunk and which failed."""
         if self._ended is not None:
             await self._ended
             if self._written is not None:
@@ -463,7 +479,7 @@ class _Onward:
     def _failures(self) -> list[wire.HopFailure]:
         if self.error is None:
             return []
-        behind = Unavailable("the server before it in the pipeline failed")
+        behind = Unavailable("an earlier server in the write pipeline failed")
         return [
             wire.HopFailure(
                 server=hop.server,
@@ -474,13 +490,13 @@ class _Onward:
         ]
 
     def drop(self, pool: DataPool) -> None:
-        """We failed: those behind us must not keep what they have."""
+        """Abort the downstream write after a local failure, so that its data is discarded."""
         if self.exchange is not None:
             pool.drop(self.link)
 
 
 def _state(error: GridError | None) -> head_pb2.ReplicaState.ValueType:
-    """What reading a replica says of it."""
+    """Map the result of reading a replica to a replica state."""
     if error is None:
         return head_pb2.REPLICA_STATE_GOOD
     if isinstance(error, IntegrityError):
@@ -491,6 +507,6 @@ def _state(error: GridError | None) -> head_pb2.ReplicaState.ValueType:
 
 
 def _ranges(request: wire.ReadChunk) -> list[tuple[int, int]]:
-    """Where each that is wanted begins, and how long it is."""
+    """Return the offset and length of each requested range."""
     others = [(one.offset, one.length) for one in request.others]
     return [(request.offset, request.length), *others]

@@ -1,8 +1,8 @@
-"""One disk of a chunk server: a folder with a store in it, and how it is.
+"""One disk of a chunk server: its folder, its store and its health.
 
-Every disk's folder is a data folder (:mod:`filegrid.storage.data_folder`) of this server, so that
-an empty folder under a mount point, or somebody else's disk, is a missing disk and never a loss
-(R20). Methods block, and run in threads.
+Each disk's folder is a data folder (:mod:`filegrid.storage.data_folder`) of this server. An empty
+mount point or another server's disk therefore counts as a missing disk, never as lost data (R20).
+Methods block and run in worker threads.
 """
 
 from __future__ import annotations
@@ -20,11 +20,10 @@ from filegrid.storage.disk import grid_errors, read_file, try_to_write
 
 
 class Condition(Enum):
-    """======== =========================================================
-    GOOD     chunks are read and written
-    READABLE chunks are read; writing failed, and fails yet
-    LOST     nothing is known of it: its replicas do not count any more
-    ======== =========================================================
+    """The health of a disk.
+
+    ``GOOD`` disks are read and written. ``READABLE`` disks are only read, because writes keep
+    failing. ``LOST`` disks are unavailable, and their replicas no longer count.
     """
 
     GOOD = "good"
@@ -33,8 +32,8 @@ class Condition(Enum):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Checked:
-    """How a disk was found; `trouble` says why it is not good."""
+class DiskHealth:
+    """The result of a disk health check. `trouble` describes the problem, if any."""
 
     condition: Condition
     trouble: str = ""
@@ -42,21 +41,21 @@ class Checked:
     free_bytes: int = 0
 
 
-_TRY_BYTES = 64 * 1024 * 1024
-"""As long as chunks are, as a rule: a disk that refused one is tried with as much."""
+_PROBE_BYTES = 64 * 1024 * 1024
+"""The size of a write probe: a typical chunk, since that is what the disk failed to store."""
 
-_NO_INODES = "no free inodes (df -i): free some, or give it a file system that has more"
+_NO_INODES = "the disk has no free inodes (see df -i); free some, or use a file system with more"
 
-_UNKNOWN = Checked(condition=Condition.LOST, trouble="it was not looked at yet")
+_UNKNOWN = DiskHealth(condition=Condition.LOST, trouble="the disk has not been checked yet")
 
 
 class Volume:
-    """A disk.
+    """One disk of a chunk server.
 
-    :param open: opens its data folder, the first time making it where the server is new; None of
-        the first disk, where that was done already.
-    :param blamed: why the first disk could not be written then.
-    :ivar last: how it was found last; changed on the reactor's turn, and in :meth:`attach`.
+    :param open: opens the disk's data folder, and creates it on a new server's first call. None for
+        the first disk, whose folder is already open.
+    :param blamed: the error, if the first disk was unwritable when it was opened.
+    :ivar last: the latest health check. It changes on the reactor thread and in :meth:`attach`.
     """
 
     def __init__(
@@ -77,60 +76,62 @@ class Volume:
         self._create = create
         self._folder: DataFolder | None = None
         self._identity = b""
-        self._blamed = blamed
+        self._write_error = blamed
 
     def attach(self) -> list[Chunk]:
-        """Begin to use it, or begin again; returns what it holds.
+        """Attach or reattach the disk, and return its chunks.
 
-        :raises GridError: where that is not possible, one line why.
+        :raises GridError: with a one-line reason, if the disk is unusable.
         """
         self.close()
-        # Once only: what is missing later is a disk that went, not a new one (R20).
+        # Create only once: a folder that is missing later is a lost disk, not a new one (R20).
         create, self._create = self._create, False
         if self._open is not None:
             self._folder = self._open(create)
-            self._blamed = self._folder.unwritten
+            self._write_error = self._folder.unwritten
         with grid_errors(self.path):
             self._identity = read_file(self._disk, f"{self.path}/{NODE_FILE}")
         chunks = self.store.load()
         self.last = self.check()
-        if self.last.condition is Condition.LOST:  # it went as it was read
+        if self.last.condition is Condition.LOST:  # lost while it was being loaded
             raise DiskFailed(self.last.trouble, self.path)
         return chunks
 
     def blame(self, error: GridError) -> None:
-        """Writing failed, or found no room: nothing is written there until a try succeeds."""
-        self._blamed = error
+        """Record a write error or a full disk. Writes stop until a probe succeeds."""
+        self._write_error = error
 
-    def check(self) -> Checked:
-        """Look at it, and try to write where that had failed."""
+    def check(self) -> DiskHealth:
+        """Check the disk's health, with a write probe if a write has failed."""
         try:
             with grid_errors(self.path):
                 if read_file(self._disk, f"{self.path}/{NODE_FILE}") != self._identity:
-                    raise DiskFailed("another folder is in its place", self.path)
+                    raise DiskFailed(
+                        "the data folder has been replaced by a different one", self.path
+                    )
                 takes_files = self._disk.takes_files(self.path)
             capacity_bytes, free_bytes = self.store.space()
         except Busy:
-            return self.last  # for want of a descriptor: that says nothing of the disk
+            return self.last  # out of file descriptors, which is not the disk's fault
         except GridError as error:
-            return Checked(condition=Condition.LOST, trouble=str(error))
-        if self._blamed is not None:
-            self._blamed = self._try(min(_TRY_BYTES, free_bytes))
-        failed = isinstance(self._blamed, DiskFailed)
-        return Checked(
+            return DiskHealth(condition=Condition.LOST, trouble=str(error))
+        if self._write_error is not None:
+            self._write_error = self._probe(min(_PROBE_BYTES, free_bytes))
+        failed = isinstance(self._write_error, DiskFailed)
+        return DiskHealth(
             condition=Condition.READABLE if failed else Condition.GOOD,
-            trouble=str(self._blamed or ("" if takes_files else _NO_INODES)),
+            trouble=str(self._write_error or ("" if takes_files else _NO_INODES)),
             capacity_bytes=capacity_bytes,
-            free_bytes=0 if self._blamed else free_bytes,
+            free_bytes=0 if self._write_error else free_bytes,
         )
 
-    def _try(self, length: int) -> GridError | None:
-        """Write a little, with room for so much; why that failed."""
+    def _probe(self, length: int) -> GridError | None:
+        """Probe with a small write that reserves `length` bytes. Return the error, if any."""
         try:
             with grid_errors(self.path):
                 try_to_write(self._disk, self.path, max(1, length))
         except Busy:
-            return self._blamed
+            return self._write_error
         except GridError as error:
             return error
         return None

@@ -1,8 +1,8 @@
-"""All disks of a chunk server, as one store: each chunk lies on one of them.
+"""All disks of a chunk server as one store, with each chunk on one of the disks.
 
-A disk that is lost takes its chunks with it and nothing else: the server goes on with the others,
-and reports those replicas gone, so that they are made anew. When it comes back, what it holds is
-there again. All methods but those that say so block and run in threads.
+Losing a disk loses only its chunks. The server continues with the other disks and reports those
+replicas as gone, so that they are re-replicated. If the disk returns, so do its chunks. Unless
+noted otherwise, methods block and run in worker threads.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from filegrid.chunk.reader import ChunkReader
 from filegrid.chunk.small_writer import Writer
 from filegrid.chunk.store import Store
-from filegrid.chunk.volume import Checked, Condition, Volume
+from filegrid.chunk.volume import Condition, DiskHealth, Volume
 from filegrid.errors import DiskFailed, GridError, NoSpace, NoSuchChunk
 from filegrid.lru import LruCache
 from filegrid.model import Chunk, ChunkId
@@ -24,22 +24,22 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes
 
 MAX_REMEMBERED = 32768
-"""Chunks begun, or to be removed, and not heard of again: far more than there are at once."""
+"""How many pending writes and removals are tracked. It is far more than can be in flight."""
 
 _log = Logger()
 
 
 class Volumes:
-    """The disks, the first of them in the server's own data folder."""
+    """The disks of a chunk server. The first is the server's own data folder."""
 
     def __init__(self, volumes: Sequence[Volume], rng: random.Random) -> None:
         self._volumes = volumes
         self._random = rng
         self._where: dict[ChunkId, Volume] = {}
-        self._doubles: dict[ChunkId, list[Volume]] = {}
-        # The volume on which each chunk was last written, and from which it is to be removed.
+        self._duplicates: dict[ChunkId, list[Volume]] = {}
+        # The volume to which each chunk was last written, and from which it is to be removed.
         self._begun: LruCache[ChunkId, Volume] = LruCache(MAX_REMEMBERED)
-        self._going: LruCache[ChunkId, Volume] = LruCache(MAX_REMEMBERED)
+        self._removing: LruCache[ChunkId, Volume] = LruCache(MAX_REMEMBERED)
 
     def __iter__(self) -> Iterator[Volume]:
         return iter(self._volumes)
@@ -53,7 +53,7 @@ class Volumes:
 
     @property
     def small_bytes(self) -> int:
-        """Chunks up to this length can be stored many at a time."""
+        """The largest chunk that can be stored in a batch."""
         return min(volume.store.small_bytes for volume in self)
 
     @property
@@ -61,9 +61,9 @@ class Volumes:
         return sum(volume.store.writers for volume in self)
 
     def load(self) -> list[Chunk]:
-        """Read what is there; once, before all else. Disks that are missing are left out.
+        """Attach all disks and return their chunks, skipping missing disks. Call this once, first.
 
-        :raises GridError: where that is the first one.
+        :raises GridError: if the first disk cannot be attached.
         """
         found: list[Chunk] = []
         for volume in self:
@@ -72,12 +72,12 @@ class Volumes:
             except GridError as error:
                 if volume is self._volumes[0]:
                     raise
-                _log.error("{path} is missing: {error}", path=volume.path, error=error)
-                volume.last = Checked(condition=Condition.LOST, trouble=str(error))
+                _log.error("disk {path} is missing: {error}", path=volume.path, error=error)
+                volume.last = DiskHealth(condition=Condition.LOST, trouble=str(error))
             else:
                 if volume.last.trouble:
                     _log.error(
-                        "{path} takes nothing new, and what is there is served: {trouble}",
+                        "disk {path} serves reads but cannot accept writes: {trouble}",
                         path=volume.path,
                         trouble=volume.last.trouble,
                     )
@@ -85,56 +85,58 @@ class Volumes:
                 found += chunks
         return found
 
-    # Which disk a chunk lies on. These do not block, and are called on the reactor's turn.
+    # The map from chunks to disks. These methods do not block, and run on the reactor thread.
 
     def came(self, volume: Volume, chunks: Sequence[Chunk]) -> None:
-        """A disk was attached, with these on it.
+        """Register the chunks of a newly attached disk.
 
-        While it was away some may have been made anew on another disk of this server. Those were
-        read back then; so the old ones are too many, and :meth:`tidy` removes them.
+        Some may have been re-replicated to another disk of this server meanwhile. Those copies were
+        verified, so the old ones are surplus and :meth:`tidy` removes them.
         """
         for chunk in chunks:
             if self._where.setdefault(chunk.id, volume) is not volume:
-                self._doubles.setdefault(chunk.id, []).append(volume)
+                self._duplicates.setdefault(chunk.id, []).append(volume)
 
     def lost(self, volume: Volume) -> list[ChunkId]:
-        """A disk is gone; returns what was on it and nowhere else."""
-        for chunk_id, others in list(self._doubles.items()):
+        """Unregister a lost disk. Return the chunks that no other disk holds."""
+        for chunk_id, others in list(self._duplicates.items()):
             left = [one for one in others if one is not volume]
             if left and self._where.get(chunk_id) is volume:
                 self._where[chunk_id] = left.pop()
-            self._doubles[chunk_id] = left
+            self._duplicates[chunk_id] = left
         gone = [chunk_id for chunk_id, where in self._where.items() if where is volume]
         for chunk_id in gone:
             del self._where[chunk_id]
         return gone
 
     def changed(self, change: wire.Changes) -> None:
-        """What the inventory tells."""
+        """Update the map after an inventory change."""
         for ref in change.added:
             added = ChunkId(ref.id)
             volume = self._begun.pop(added)
             if volume is not None:
                 before = self._where.get(added, volume)
-                if before is not volume:  # it came back with its disk in the meantime
-                    self._doubles.setdefault(added, []).append(before)
+                if before is not volume:  # an older copy returned with its disk meanwhile
+                    self._duplicates.setdefault(added, []).append(before)
                 self._where[added] = volume
         for chunk_id in (*change.removed, *change.damaged):
-            # Its file is still to be removed, or put aside.
+            # The file has yet to be removed or quarantined.
             if (volume := self._where.pop(ChunkId(chunk_id), None)) is not None:
-                self._going.put(ChunkId(chunk_id), volume)
+                self._removing.put(ChunkId(chunk_id), volume)
 
-    def _of(self, chunk_id: ChunkId) -> Store:
+    def _store_for(self, chunk_id: ChunkId) -> Store:
         return self._on(self._where.get(chunk_id) or self._begun.peek(chunk_id), chunk_id)
 
-    def _written(self, chunk_id: ChunkId) -> Store:
-        """That it was written to last, also where it lies on a disk that came back meanwhile."""
+    def _store_last_written(self, chunk_id: ChunkId) -> Store:
+        """Return the store to which a chunk was last written, even if an older copy exists."""
         return self._on(self._begun.peek(chunk_id) or self._where.get(chunk_id), chunk_id)
 
-    def _left(self, chunk_id: ChunkId) -> Store:
-        """That a chunk is to go from which is not in the inventory, or not any more."""
-        volume = self._going.pop(chunk_id)
-        return self._on(volume, chunk_id) if volume is not None else self._written(chunk_id)
+    def _store_for_removal(self, chunk_id: ChunkId) -> Store:
+        """Return the store from which to remove a chunk that is not in the inventory."""
+        volume = self._removing.pop(chunk_id)
+        return (
+            self._on(volume, chunk_id) if volume is not None else self._store_last_written(chunk_id)
+        )
 
     def _on(self, volume: Volume | None, chunk_id: ChunkId) -> Store:
         if volume is None:
@@ -142,15 +144,19 @@ class Volumes:
                 return self._volumes[0].store
             raise NoSuchChunk("the chunk is not on this server", chunk_id.hex())
         if volume.last.condition is Condition.LOST:
-            raise DiskFailed("its disk is lost", chunk_id.hex(), advice=volume.last.trouble)
+            raise DiskFailed(
+                "the disk that holds the chunk is unavailable",
+                chunk_id.hex(),
+                advice=volume.last.trouble,
+            )
         return volume.store
 
-    # What a store does.
+    # The store interface.
 
     def begin(self, chunk_id: ChunkId, origin: wire.ChunkOrigin, most_bytes: int) -> Writer:
-        """As :meth:`Store.begin`, on a disk that has room: the more, the likelier."""
-        error: GridError = NoSpace("no disk can be written to", chunk_id.hex())
-        for volume in self._choice():
+        """Start writing a chunk on a disk chosen at random, weighted by free space."""
+        error: GridError = NoSpace("the chunk server has no writable disk", chunk_id.hex())
+        for volume in self._candidates():
             try:
                 writer = volume.store.begin(chunk_id, origin, most_bytes)
             except (NoSpace, DiskFailed) as failure:
@@ -164,10 +170,13 @@ class Volumes:
     def store(
         self, chunks: Sequence[tuple[Chunk, wire.ChunkOrigin, Bytes]]
     ) -> list[GridError | None]:
-        """As :meth:`Store.store`; what one disk fails to take goes to the next."""
-        volumes = self._choice()
+        """Store a batch of small chunks, retrying on the next disk those that one disk rejects."""
+        volumes = self._candidates()
         if not volumes:
-            return [NoSpace("no disk can be written to", chunk.id.hex()) for chunk, _, _ in chunks]
+            return [
+                NoSpace("the chunk server has no writable disk", chunk.id.hex())
+                for chunk, _, _ in chunks
+            ]
         errors: list[GridError | None] = [None] * len(chunks)
         left = list(range(len(chunks)))
         for volume in volumes:
@@ -186,11 +195,11 @@ class Volumes:
                 break
         return errors
 
-    def _choice(self) -> list[Volume]:
-        """All that can be written to, in an order drawn by their free space."""
+    def _candidates(self) -> list[Volume]:
+        """Return the writable disks in random order, weighted by free space."""
         left = [one for one in self if one.last.condition is Condition.GOOD]
         if len(self) == 1:
-            return [*self]  # it says itself what is wrong
+            return [*self]  # let the only disk raise its own error
         order = []
         while left:
             weights = [max(1, one.last.free_bytes) for one in left]
@@ -199,20 +208,20 @@ class Volumes:
         return order
 
     def blame(self, chunk_id: ChunkId, error: Exception) -> None:
-        """Writing this chunk failed, by its disk or otherwise."""
+        """Record a failed write against the chunk's disk, if the error is a disk error."""
         volume = self._begun.peek(chunk_id)
         if volume is not None and isinstance(error, (NoSpace, DiskFailed)):
             volume.blame(error)
 
     def open_reader(self, chunk: Chunk) -> ChunkReader:
-        return self._of(chunk.id).open_reader(chunk)
+        return self._store_for(chunk.id).open_reader(chunk)
 
     def read_many(self, chunks: Sequence[Chunk]) -> list[bytes | GridError]:
-        """All bytes of each, unchecked, or why they cannot be read."""
+        """Return each chunk's unverified data, or the error from reading it."""
         found: list[bytes | GridError] = []
         for chunk in chunks:
             try:
-                found.append(self._of(chunk.id).read(chunk, 0, chunk.length))
+                found.append(self._store_for(chunk.id).read(chunk, 0, chunk.length))
             except GridError as error:
                 found.append(error)
         return found
@@ -220,14 +229,14 @@ class Volumes:
     def verify_many(
         self, chunks: Sequence[Chunk], *, written: bool = False
     ) -> list[GridError | None]:
-        """For each None, or what :meth:`Store.verify` raised.
+        """Verify chunks. Return None for each good one, or the error from :meth:`Store.verify`.
 
-        :param written: a moment ago, and not in the inventory yet.
+        :param written: whether the chunks were just written and are not in the inventory yet.
         """
         outcomes: list[GridError | None] = []
         for chunk in chunks:
             try:
-                (self._written if written else self._of)(chunk.id).verify(chunk)
+                (self._store_last_written if written else self._store_for)(chunk.id).verify(chunk)
             except GridError as error:
                 outcomes.append(error)
             else:
@@ -235,30 +244,30 @@ class Volumes:
         return outcomes
 
     def quarantine(self, chunk_id: ChunkId, reason: str) -> None:
-        with suppress(NoSuchChunk, DiskFailed):  # a disk that is lost is read when it is back
-            self._left(chunk_id).quarantine(chunk_id, reason)
+        with suppress(NoSuchChunk, DiskFailed):  # a lost disk is reloaded when it returns
+            self._store_for_removal(chunk_id).quarantine(chunk_id, reason)
 
     def remove(self, chunk_id: ChunkId) -> None:
-        with suppress(NoSuchChunk, DiskFailed):  # likewise
-            self._left(chunk_id).remove(chunk_id)
+        with suppress(NoSuchChunk, DiskFailed):  # a lost disk is reloaded when it returns
+            self._store_for_removal(chunk_id).remove(chunk_id)
 
     def tidy(self) -> None:
-        """As :meth:`Store.tidy`; and remove what lies on two disks from one of them."""
-        for chunk_id in list(self._doubles):
-            for volume in self._doubles.pop(chunk_id, ()):
-                if volume.last.condition is not Condition.LOST:  # or it tells of it again
+        """Remove duplicates that exist on two disks, and run :meth:`Store.tidy` on each disk."""
+        for chunk_id in list(self._duplicates):
+            for volume in self._duplicates.pop(chunk_id, ()):
+                if volume.last.condition is not Condition.LOST:  # else found again on return
                     volume.store.remove(chunk_id)
         for volume in self:
             if volume.last.condition is not Condition.LOST:
                 volume.store.tidy()
 
     def ids(self) -> list[ChunkId]:
-        """Of all chunks on disks that are not lost."""
+        """Return the ids of all chunks on available disks."""
         here = [one for one in self if one.last.condition is not Condition.LOST]
         return [chunk_id for volume in here for chunk_id in volume.store.ids()]
 
     def compact(self, most_bytes: int) -> tuple[bool, list[Chunk]]:
-        """As :meth:`Store.compact`, of the first disk that has something to do and can."""
+        """Run one compaction step on the first healthy disk that has work to do."""
         error: GridError | None = None
         for volume in self:
             if volume.last.condition is Condition.GOOD:
@@ -274,7 +283,7 @@ class Volumes:
         return False, []
 
     def locate(self, chunks: Sequence[Chunk]) -> list[tuple[str, int] | GridError]:
-        """As :meth:`Store.locate`, or what it raised; on further disks the absolute path."""
+        """Return each chunk's file and offset, or an error. Paths on extra disks are absolute."""
         found: list[tuple[str, int] | GridError] = []
         for chunk in chunks:
             try:
@@ -284,7 +293,7 @@ class Volumes:
         return found
 
     def _place(self, chunk_id: ChunkId) -> tuple[str, int]:
-        store = self._of(chunk_id)
+        store = self._store_for(chunk_id)
         file, offset = store.locate(chunk_id)
         first = self._volumes[0]
         if store is first.store:

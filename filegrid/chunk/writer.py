@@ -1,4 +1,4 @@
-"""How a chunk comes onto the disk: written beside, sealed, and only then given its name."""
+"""Write a chunk to its own file: write a temporary file, sync it, and rename it into place."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ from filegrid.runtime import Bytes, Disk, File
 from filegrid.storage.disk import grid_errors
 
 _WRITEBACK_BYTES = 8 * 1024 * 1024
-"""How much is written before the disk is told to begin; much more, and the last sync waits long."""
+"""Writeback starts after this many bytes, so that the final sync does not take long."""
 
 
 class ChunkWriter:
-    """One chunk being written. Every piece is given to :meth:`hash` and to :meth:`write`, in order.
+    """A chunk being written. Pass every piece, in order, to both :meth:`hash` and :meth:`write`.
 
-    It ends with :meth:`seal` or :meth:`discard`; after an error it is discarded already. The
-    methods that block wait for each other: a caller who was cancelled may have left one running.
+    Finish with :meth:`seal` or :meth:`discard`. An error discards the chunk automatically. The
+    blocking methods take a lock, because a cancelled caller may have left one running.
 
-    :param temporary: the path of its file until it is sealed.
-    :param sealed: the path of its file from then on.
-    :param make_folder: makes the folder of `sealed`.
-    :param remove: removes `sealed`, later where that fails now.
-    :param ended: called once when the writer ends in either way.
+    :param temporary: the file's path until the chunk is sealed.
+    :param sealed: the file's final path.
+    :param make_folder: creates the parent folder of `sealed`.
+    :param remove: removes `sealed`, retrying later if that fails.
+    :param ended: called once, when the chunk is sealed or discarded.
     """
 
     def __init__(
@@ -60,44 +60,44 @@ class ChunkWriter:
         self._hasher = ChunkHasher()
         self._lock = threading.RLock()
         self.length = 0
-        """How many bytes were written so far."""
-        self._started_bytes = 0  # whose writeback has begun
+        """The number of bytes written so far."""
+        self._started_bytes = 0  # bytes for which writeback has started
 
     @property
     def outstanding_bytes(self) -> int:
-        """How much space it may take yet."""
+        """The disk space that this chunk may still need."""
         return file_bytes(self._most_bytes) - self.length
 
     def open(self) -> None:
-        """Make its file.
+        """Create the temporary file.
 
-        :raises InvalidRequest: where the origin is too long for the header.
-        :raises DiskFailed: where the disk cannot be written.
+        :raises InvalidRequest: if the origin is too long for the header.
+        :raises DiskFailed: if the disk cannot be written.
         """
         try:
             self._header_page(self._hasher.digest())
             with grid_errors(self._subject):
                 with suppress(FileNotFoundError):
-                    self._disk.remove(self._temporary)  # one that could not be removed before
+                    self._disk.remove(self._temporary)  # left over from a failed cleanup
                 self._file = self._disk.create_bulk(self._temporary)
         except BaseException:
             self.discard()
             raise
 
     def hash(self, piece: Bytes) -> None:
-        """Add the piece to the digest; this does not block.
+        """Add data to the digest. This call does not block.
 
-        Where it is called as the bytes come, they are still in the processor's cache; in a thread
-        of its own it would hand Python's lock back and forth at every block.
+        Call it as the data arrives, while the data is still in the CPU cache. Hashing in a separate
+        thread would pass the GIL back and forth for every block.
         """
         self._hasher.update(piece)
 
     def write(self, pieces: Sequence[Bytes]) -> None:
-        """Append the pieces.
+        """Append data.
 
-        :raises InvalidRequest: where the chunk would be longer than was announced.
-        :raises NoSpace: where the disk is full.
-        :raises DiskFailed: where the disk failed.
+        :raises InvalidRequest: if the chunk would exceed its declared size.
+        :raises NoSpace: if the disk is full.
+        :raises DiskFailed: if the disk failed.
         """
         with self._lock:
             self._write(self._require_open(), pieces)
@@ -108,7 +108,7 @@ class ChunkWriter:
             end = start + sum(len(piece) for piece in pieces)
             if end > self._most_bytes:
                 raise InvalidRequest(
-                    f"the chunk is longer than the {self._most_bytes} bytes that were announced",
+                    f"the chunk is longer than its declared size of {self._most_bytes} bytes",
                     self._subject,
                 )
             with grid_errors(self._subject):
@@ -123,12 +123,12 @@ class ChunkWriter:
             raise
 
     def seal(self, expected: Digest | None = None) -> Chunk:
-        """End the chunk; when this returns, it survives every crash (R16).
+        """Finish the chunk. It is durable when this returns (R16).
 
-        :param expected: the digest that the sender computed, where there is one.
-        :raises IntegrityError: where the bytes do not match it.
-        :raises NoSpace: where the disk is full.
-        :raises DiskFailed: where the disk failed; nothing is tried again, the chunk is gone.
+        :param expected: the digest that the sender computed, if any.
+        :raises IntegrityError: if the data does not match `expected`.
+        :raises NoSpace: if the disk is full.
+        :raises DiskFailed: if the disk failed. The chunk is discarded without a retry.
         """
         with self._lock:
             return self._seal(self._require_open(), expected)
@@ -139,9 +139,9 @@ class ChunkWriter:
             digest = self._hasher.digest()
             if expected is not None and expected != digest:
                 raise IntegrityError(
-                    "the bytes do not match the digest of their sender",
+                    "the received data does not match the sender's digest",
                     self._subject,
-                    advice="write them again as a new chunk",
+                    advice="write the data again as a new chunk",
                 )
             with grid_errors(self._subject):
                 file.pwrite([self._hasher.digests], digests_offset(self.length))
@@ -156,7 +156,7 @@ class ChunkWriter:
         return self._chunk(digest)
 
     def discard(self) -> None:
-        """Drop what was written; nothing where the writer has ended."""
+        """Discard the chunk. Do nothing if it is already sealed or discarded."""
         with self._lock:
             self._discard()
 
@@ -166,7 +166,7 @@ class ChunkWriter:
         if self._file is not None:
             with suppress(OSError):
                 self._file.close()
-        with suppress(OSError):  # what stays is swept up later
+        with suppress(OSError):  # a leftover file is removed later
             self._disk.remove(self._temporary)
         self._end()
 
@@ -191,7 +191,7 @@ class ChunkWriter:
 
     def _require_open(self) -> File:
         if self._ended is None or self._file is None:
-            raise InvalidRequest("the chunk is not being written any more", self._subject)
+            raise InvalidRequest("the chunk has already been sealed or discarded", self._subject)
         return self._file
 
     def _end(self) -> None:

@@ -113,10 +113,10 @@ class PreviousHome:
 
         :raises IntegrityError: where what it kept of that is damaged.
         """
-        from filegrid.chunk.ticket_check import Gate
+        from filegrid.chunk.ticket_check import TicketChecker
 
         gates = [
-            Gate(RealDisk(), str(path / "tickets"), lambda: 0.0)
+            TicketChecker(RealDisk(), str(path / "tickets"), lambda: 0.0)
             for path in self.chunk_servers.values()
         ]
         for gate in gates:

@@ -16,7 +16,7 @@ from filegrid.head.recovery.backups import Backups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Identity
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.rpc.link import Link
 from filegrid.runtime import Runtime
@@ -37,7 +37,7 @@ class HeadContext:
     identity: Identity
     create: bool
     log: HeadLog
-    council: Council
+    council: ElectionDriver
     verdicts: HealthVerdicts
     namespace: Namespace
     fleet: Fleet

@@ -36,7 +36,7 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.model import CLIENTS, HEADS, OPERATORS, Epoch, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.certificate_renewal import ASK_SECONDS
-from filegrid.net.election_driver import Council, incarnate
+from filegrid.net.election_driver import ElectionDriver, peer_member
 from filegrid.net.rpc.calls import Caller, Method, answers
 from filegrid.net.rpc.dial import DataPool, acceptor
 from filegrid.net.rpc.link import Link
@@ -119,13 +119,13 @@ class Head:
             log_index=self._log.position.index,
             epoch=ballot.epoch,
         )
-        self._council = Council(
+        self._council = ElectionDriver(
             runtime,
             self._log,
             self,
             me=me,
             role=Role.HEAD,
-            member_of=incarnate,
+            member_of=peer_member,
             others=other_heads(runtime, settings),
             hello=self._hello,
             service=self._rollback,

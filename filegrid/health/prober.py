@@ -13,7 +13,7 @@ from filegrid.election.quorum import Member
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.health.judge import Answer
 from filegrid.model import Address, Role
-from filegrid.net.election_driver import incarnate
+from filegrid.net.election_driver import peer_member
 from filegrid.net.known_heads import remember_heads, remembered_heads
 from filegrid.net.rpc.calls import Service
 from filegrid.net.rpc.dial import Dialler, Diallers
@@ -86,7 +86,7 @@ class Probing:
         now = self._clock.seconds()
         links = [dialler.link for dialler in self._diallers if dialler.link is not None]
         asked = {link: self._asked.setdefault(link, _Asked()) for link in links if link.alive}
-        leading = [link for link in asked if incarnate(link) == leader]
+        leading = [link for link in asked if peer_member(link) == leader]
         is_calm = bool(leading) and not asked[leading[0]].waits
         for link, last in asked.items():
             is_quiet = last.probe == probe and now - last.at < REPEAT_SECONDS
@@ -118,7 +118,7 @@ class Probing:
 
 def _answer(link: Link, said: wire.Probed) -> Answer:
     return Answer(
-        member=incarnate(link),
+        member=peer_member(link),
         leader=Member(said.leader, said.incarnation) if said.leader else None,
         epoch=said.epoch,
         serves=said.serves,

@@ -27,7 +27,7 @@ from filegrid.health.prober import Probing
 from filegrid.model import HEADS, HEALTH_NODES, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.certificate_renewal import ask_heads
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.revocation_list import RevokedList
 from filegrid.net.rpc.calls import Caller, answers, methods_of
 from filegrid.net.rpc.dial import acceptor
@@ -104,7 +104,7 @@ class HealthNode:
         self._listener: Listener | None = None
         self._links: dict[Link, None] = {}  # in order: every run is alike
         self._told, self._told_at = wire.Probe(), -REPEAT_SECONDS
-        self._council = Council(
+        self._council = ElectionDriver(
             runtime,
             _Configured(self._names),
             self,

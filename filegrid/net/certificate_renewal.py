@@ -1,7 +1,8 @@
-"""Certificates that renew themselves, long before they end.
+"""Renew this process's certificate automatically, well before it expires.
 
-The heads sign the next one for the same holder, where the grid's authority has delegated that to
-them; its key is made here. The file is replaced in one step, and :class:`Credentials` takes it up.
+If the grid's certificate authority has delegated signing to the heads, the leader signs a new
+certificate for the same holder. The private key is generated locally. The file is replaced
+atomically, and :class:`Credentials` reloads it.
 """
 
 from __future__ import annotations
@@ -30,15 +31,18 @@ from filegrid.protocol.wire import frame_pb2
 from filegrid.protocol.wire import joining_pb2 as wire
 from filegrid.runtime import Runtime
 
-LAST_PART = 1 / 3
-"""Of its life: four months of a year's certificate, so that a grid may stand still for a while."""
+RENEWAL_FRACTION = 1 / 3
+"""Renewal starts when this fraction of the lifetime remains. That is four months of a one-year
+certificate, so a grid can be shut down for a while.
+"""
 
-LOOK_SECONDS = 60.0
-"""Between two looks at the dates; also between two tries while no head can be reached."""
+CHECK_SECONDS = 60.0
+"""The interval between expiry checks, and between attempts while no head is reachable."""
 
 REFUSED_SECONDS = 3600.0
-"""After which a head that refused is asked again: somebody may have let it sign meanwhile. A
-certificate of one day has eight such tries."""
+"""The delay before retrying after a refusal, since signing may have been delegated meanwhile. A
+one-day certificate gets eight attempts.
+"""
 
 ASK_SECONDS = 10.0
 
@@ -48,9 +52,9 @@ _log = Logger()
 
 
 class Renewal:
-    """Of the certificate of this process.
+    """The background task that renews this process's certificate.
 
-    :param ask: has a head answer.
+    :param ask: sends a renewal request to the leader.
     """
 
     def __init__(self, runtime: Runtime, credentials: Credentials, ask: Ask) -> None:
@@ -61,14 +65,17 @@ class Renewal:
         self._trouble = ""
         self._ask_at = -math.inf
         self._loop = Loop(
-            runtime.clock, self._turn, seconds=LOOK_SECONDS, what="looking at the certificate"
+            runtime.clock,
+            self._tick,
+            seconds=CHECK_SECONDS,
+            what="checking the certificate's expiry",
         )
 
     def start(self) -> None:
         self._loop.start()
 
     async def stop(self, patience_seconds: float = 0) -> None:
-        """Let what was begun come to its end, if that is soon."""
+        """Stop, after waiting up to the given time for a renewal in progress."""
         self._loop.stop()
         if patience_seconds and len(self._tasks):
             finishing = Deferred.fromCoroutine(self._tasks.finish())
@@ -77,7 +84,7 @@ class Renewal:
             await finishing
         await self._tasks.stop()
 
-    def _turn(self) -> None:
+    def _tick(self) -> None:
         now = self._runtime.clock.seconds()
         chain = self._credentials.chain(now)
         if (
@@ -95,35 +102,35 @@ class Renewal:
             renewed = await self._ask(request)
             chain = [x509.load_der_x509_certificate(one) for one in renewed.certificates]
             first = chain[0].not_valid_before_utc
-            if first.timestamp() > self._runtime.wall_seconds():  # the old one is good meanwhile
+            if first.timestamp() > self._runtime.wall_seconds():  # keep using the old one
                 raise NotPermitted(
-                    f"the next one is good only from {first:%Y-%m-%d} on",
-                    advice="set this machine's clock, or that of the leading head",
+                    f"the new certificate is not valid until {first:%Y-%m-%d}",
+                    advice="correct the clock of this machine or of the leader",
                 )
             certificate = Certificate(b"".join(map(to_pem, chain)), key_to_pem(key))
             await self._runtime.threads.run(certificate.write, self._credentials.certificate_file)
         except GridError as error:
             if not isinstance(error, Unavailable):
                 self._ask_at = self._runtime.clock.seconds() + REFUSED_SECONDS
-            if str(error) != self._trouble:  # or it is told again and again
+            if str(error) != self._trouble:  # log each distinct error only once
                 self._trouble = str(error)
-                _log.warn("the certificate is not renewed: {error}", error=error)
+                _log.warn("could not renew the certificate: {error}", error=error)
 
 
 def is_due(certificate: x509.Certificate, now: float) -> bool:
-    """Whether it is in the last part of its life; one that has ended opens nothing any more."""
+    """Return whether a certificate is due for renewal. An expired one cannot be renewed."""
     last = certificate.not_valid_after_utc
     life = last - certificate.not_valid_before_utc - SKEW
     left_seconds = last.timestamp() - now
-    return 0 < left_seconds < life.total_seconds() * LAST_PART
+    return 0 < left_seconds < life.total_seconds() * RENEWAL_FRACTION
 
 
 def renews_itself(credentials: Credentials, now: float) -> bool:
-    """Of a person's certificate: whether it came by an invitation, and is this user's to replace.
+    """Return whether a user's certificate came from an invitation and can be replaced in place.
 
-    How long others are good was said by hand.
+    Other certificates are not renewed, because the operator chose their lifetime.
 
-    :param now: the runtime clock's seconds.
+    :param now: the time on the runtime's clock.
     """
     folder = credentials.certificate_file.parent
     return len(credentials.chain(now)) > 1 and os.access(folder, os.W_OK)
@@ -132,14 +139,14 @@ def renews_itself(credentials: Credentials, now: float) -> bool:
 async def ask_heads(
     runtime: Runtime, heads: Iterable[Address], hello: frame_pb2.Hello, request: wire.Renew
 ) -> wire.Renewed:
-    """Have the leading head answer, whichever it is.
+    """Send a renewal request to whichever head is the leader.
 
-    :raises Unavailable: where it cannot be reached.
-    :raises GridError: what it says.
+    :raises Unavailable: if the leader cannot be reached.
+    :raises GridError: if the leader rejects the request.
     """
     trouble = Unavailable("no head is configured")
     left = list(dict.fromkeys([*heads, *remembered_heads(runtime)]))
-    for address in left:  # which grows where a head names a leader that was not configured
+    for address in left:  # the list grows if a head redirects to an unlisted leader
         try:
             link = await dial(runtime, address, plane=Plane.CONTROL, role=Role.HEAD, hello=hello)
         except Unavailable as error:

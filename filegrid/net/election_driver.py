@@ -1,6 +1,6 @@
-"""This node among its like, heads or health nodes: the links between them, and who leads.
+"""Run the leader election among the heads or the health nodes, over real links.
 
-The rules are :mod:`filegrid.election`'s; here its effects are carried out.
+:mod:`filegrid.election` holds the rules as a state machine. This module executes its effects.
 """
 
 from __future__ import annotations
@@ -43,26 +43,25 @@ from filegrid.protocol.wire import election_pb2, frame_pb2
 from filegrid.runtime import Runtime
 from filegrid.storage.ballot_file import BallotFile
 
-ROOM_SECONDS = 1.0
-"""After which a vote is written again for which the disk had no room."""
+NO_SPACE_RETRY_SECONDS = 1.0
+"""The delay before retrying a vote that could not be stored because the disk was full."""
 
 _log = Logger()
 
 
 class Electorate(Protocol):
-    """Who votes, and how far this node has come: for heads, what their log says."""
+    """The set of voters and this node's log position. On a head, both come from the log."""
 
     @property
     def voters(self) -> frozenset[Member]: ...
 
     @property
     def position(self) -> LogPosition:
-        """The end of what is on stable storage here, never above it; in a cluster without a log
-        always the same."""
+        """The end of this node's durable log, never beyond it. It is constant without a log."""
 
 
-class Part(Protocol):
-    """What a node does with the part that it is given."""
+class ElectionListener(Protocol):
+    """The callbacks through which a node learns its role in the election."""
 
     def lead(self, epoch: int) -> None: ...
 
@@ -71,26 +70,26 @@ class Part(Protocol):
     def follow(self, leader: Member, epoch: int) -> None: ...
 
     def hand_over_to(self, target: Member) -> None:
-        """A preferred member asks to lead: see that it has all of the log, then let it."""
+        """Bring a preferred member's log up to date, then hand leadership over to it."""
 
 
-class Council:
-    """Elects, with the other nodes of its role, the one that leads.
+class ElectionDriver:
+    """Elects a leader together with the other nodes of the same role.
 
-    :param part: told what this node is to do.
-    :param role: of all members.
-    :param others: where the other members listen.
-    :param service: what is answered on the links that this node dials; None for nothing.
-    :param member_of: who is at the other end of a link, as the electorate names members.
-    :param on_fatal: called where a vote cannot be stored: the process must end (R16).
-    :ivar leader_epoch: of the last leader that was known here.
+    :param part: notified when this node must lead, follow or step down.
+    :param role: the role of all members.
+    :param others: the addresses of the other members.
+    :param service: handles requests on the links that this node dials, or None.
+    :param member_of: returns the member at the other end of a link.
+    :param on_fatal: called if a vote cannot be stored. The process must then exit (R16).
+    :ivar leader_epoch: the epoch of the last leader known to this node.
     """
 
     def __init__(
         self,
         runtime: Runtime,
         electorate: Electorate,
-        part: Part,
+        part: ElectionListener,
         *,
         me: Member,
         role: Role,
@@ -109,7 +108,7 @@ class Council:
         self._runtime = runtime
         self._electorate = electorate
         self._member_of = member_of
-        self._part = part
+        self._listener = part
         self._ballots = ballots
         self._ballot_lane = runtime.threads.lane("ballot")
         self._on_fatal = on_fatal
@@ -127,9 +126,9 @@ class Council:
             now=runtime.clock.seconds(),
         )
         self._configured = Membership(electorate.voters)
-        self._serves_until = self._bully.serves_until  # asked with every call; events move it
+        self._serves_until = self._bully.serves_until  # cached: every request checks it
         self._timer: IDelayedCall | None = None
-        self._timer_at = 0.0  # when it goes off
+        self._timer_at = 0.0  # when the timer fires
         self._stopped = False
 
     def start(self) -> None:
@@ -144,10 +143,10 @@ class Council:
         await self._diallers.stop()
 
     def learn(self, addresses: Iterable[Address]) -> None:
-        """Dial these members too; those that are known are dialled anyway."""
+        """Also connect to these members. Known addresses are ignored."""
         self._diallers.learn(addresses)
 
-    # What others ask.
+    # Queries.
 
     @property
     def leader(self) -> Member | None:
@@ -155,33 +154,33 @@ class Council:
 
     @property
     def leader_address(self) -> str:
-        """Where the leader listens; empty where nobody leads, or it is not linked."""
+        """The leader's address, or an empty string if there is no leader or no link to it."""
         for dialler in self._diallers:
             if dialler.link is not None and self._member_of(dialler.link) == self.leader:
                 return str(dialler.address)
         return ""
 
     def may_serve(self) -> bool:
-        """Whether this node leads and holds the lease, at this very moment (R5)."""
+        """Return whether this node is the leader and holds the lease right now (R5)."""
         return self._runtime.clock.seconds() < self._serves_until
 
     def is_silent(self, member: Member) -> bool:
-        """Whether a member hangs, as far as a leader can tell: it grants no lease any more."""
+        """Return whether a member has stopped granting the lease, which suggests that it hangs."""
         return self._bully.is_silent(member, self._runtime.clock.seconds())
 
     def obeys(self, leader: Member, epoch: int) -> bool:
-        """Whether entries of this leader may be taken in, and acknowledged."""
+        """Return whether this leader's log entries may be accepted and acknowledged."""
         return self._bully.obeys(leader, epoch)
 
     def link_to(self, member: Member) -> Link | None:
-        """The link to a member, where it is up and leads to this very incarnation (R2)."""
+        """Return the link to exactly this incarnation of a member, if it is up (R2)."""
         for dialler in self._diallers:
             if dialler.link is not None and self._member_of(dialler.link) == member:
                 return dialler.link
         return None
 
     def linked(self) -> list[tuple[Member, Address]]:
-        """The members that can be reached now."""
+        """Return the members that are currently reachable, with their addresses."""
         return [
             (self._member_of(dialler.link), dialler.address)
             for dialler in self._diallers
@@ -189,18 +188,18 @@ class Council:
         ]
 
     def address_of(self, name: str) -> str:
-        """Where a member of this name is reached now; empty where none is."""
+        """Return the address of a connected member, or an empty string."""
         for member, address in self.linked():
             if member.name == name:
                 return str(address)
         return ""
 
     def last_address_of(self, name: str) -> str:
-        """As :meth:`address_of`, or where it was reached before."""
+        """Return a member's current or last known address, or an empty string."""
         found = [str(one.address) for one in self._diallers if one.peer_name == name]
         return self.address_of(name) or (found[0] if found else "")
 
-    # What happens.
+    # Events.
 
     def handle(self, event: Event) -> None:
         if self._stopped:
@@ -209,41 +208,41 @@ class Council:
         effects = self._bully.handle(event, self._runtime.clock.seconds())
         self._serves_until = self._bully.serves_until
         for effect in effects:
-            self._carry_out(effect)
+            self._execute(effect)
         self._schedule()
 
     async def receive(
         self, caller: Caller, request: election_pb2.ElectionMessage
     ) -> frame_pb2.Done:
-        """A message of another member; who it is, its link has proved."""
+        """Handle an election message from the member that the link has authenticated."""
         self.handle(Received(self._member_of(caller.link), from_wire(request)))
         return frame_pb2.Done()
 
     def hand_over(self, target: Member | None) -> None:
-        """Stop leading, for `target` to lead instead; None: for whichever is best."""
+        """Hand leadership over to `target`, or to the best candidate if it is None."""
         self.handle(HandOver(target))
 
     def tell(self, message: Message) -> None:
-        """Something beside the election, to every member that can be reached."""
+        """Send a one-way message that is not part of the election to every reachable member."""
         for dialler in self._diallers:
             if dialler.link is not None:
-                self._say(dialler.link, message)
+                self._send_or_drop(dialler.link, message)
 
     def log_moved(self) -> None:
-        """The log has grown or shrunk, or says something else of who votes."""
+        """Update the election after the log has grown, shrunk or changed the set of voters."""
         self._bully.log = self._electorate.position
         if self._electorate.voters is not self._configured.voters:
             self._configure()
 
     def admit(self, learners: Iterable[Member]) -> None:
-        """Tell these who leads too, though they have no vote yet."""
+        """Announce the leader to these non-voting members too."""
         self._learners = frozenset(learners)
         self._configure()
 
     def _configure(self) -> None:
         membership = Membership(self._electorate.voters, self._learners - self._electorate.voters)
-        is_news, self._configured = membership != self._configured, membership
-        if is_news:
+        changed, self._configured = membership != self._configured, membership
+        if changed:
             self.handle(Configure(membership))
         else:
             self._schedule()
@@ -252,7 +251,7 @@ class Council:
         wake_at = self._bully.wake_at
         if self._timer is not None and self._timer.active():
             if wake_at == self._timer_at and not self._stopped:
-                return  # as mostly: the log grows all the time
+                return  # the common case, since every log append gets here
             self._timer.cancel()
         self._timer = None
         if not self._stopped and wake_at != float("inf"):
@@ -260,39 +259,39 @@ class Council:
             left = max(0.0, wake_at - self._runtime.clock.seconds())
             self._timer = self._runtime.clock.callLater(left, self.handle, Tick())
 
-    def _carry_out(self, effect: Effect) -> None:
+    def _execute(self, effect: Effect) -> None:
         if isinstance(effect, Send):
             self._send(effect)
         elif isinstance(effect, Store):
             self._store(effect.ballot)
         elif isinstance(effect, Lead):
             self.leader_epoch = effect.epoch
-            _log.info("{me} is elected for epoch {epoch}", me=self.me, epoch=effect.epoch)
-            self._part.lead(effect.epoch)
+            _log.info("{me} was elected leader for epoch {epoch}", me=self.me, epoch=effect.epoch)
+            self._listener.lead(effect.epoch)
         elif isinstance(effect, StepDown):
             _log.info(
-                "{me} leads epoch {epoch} no more: {reason}",
+                "{me} stepped down as leader of epoch {epoch}: {reason}",
                 me=self.me,
                 epoch=effect.epoch,
                 reason=effect.reason,
             )
-            self._part.step_down(effect.epoch, effect.reason)
+            self._listener.step_down(effect.epoch, effect.reason)
         elif isinstance(effect, Follow):
             self.leader_epoch = effect.epoch
-            self._part.follow(effect.leader, effect.epoch)
+            self._listener.follow(effect.leader, effect.epoch)
         elif isinstance(effect, Transfer):
-            self._part.hand_over_to(effect.target)
+            self._listener.hand_over_to(effect.target)
 
     def _send(self, effect: Send) -> None:
         link = self.link_to(effect.to)
         if link is not None:
-            self._say(link, to_wire(effect.message))
+            self._send_or_drop(link, to_wire(effect.message))
         elif isinstance(effect.message, Election):
-            # Told once all that came out with it is carried out.
+            # Deliver the event after the remaining effects of this step have run.
             self._runtime.clock.callLater(0, self.handle, Unreachable(effect.to))
 
-    def _say(self, link: Link, message: Message) -> None:
-        """Messages may be lost: nobody waits for one who reads nothing."""
+    def _send_or_drop(self, link: Link, message: Message) -> None:
+        """Send a message, or drop it if the link is congested. The election tolerates loss."""
         if not link.gate.closed:
             link.tell(message)
 
@@ -304,19 +303,23 @@ class Council:
 
     def _not_stored(self, failure: object, ballot: Ballot, is_first: bool) -> None:
         error = getattr(failure, "value", None)
-        if isinstance(error, (Busy, NoSpace)):  # no other is taken up before this one is stored
+        if isinstance(error, (Busy, NoSpace)):  # no later vote is cast until this one is stored
             if is_first:
-                _log.warn("{me} cannot vote yet: {error}", me=self.me, error=error)
+                _log.warn(
+                    "{me} cannot store its vote (will retry): {error}", me=self.me, error=error
+                )
             if not self._stopped:
-                seconds = error.retry_after_seconds if isinstance(error, Busy) else ROOM_SECONDS
+                seconds = (
+                    error.retry_after_seconds if isinstance(error, Busy) else NO_SPACE_RETRY_SECONDS
+                )
                 self._runtime.clock.callLater(seconds, self._store, ballot, False)
             return
         if not isinstance(error, GridError):
-            error = Unavailable(f"the vote was not stored: {error!r}")
+            error = Unavailable(f"could not store the vote: {error!r}")
         self._on_fatal(error)
 
 
-def incarnate(link: Link) -> Member:
-    """Who is at the other end, in the incarnation that it said (R2)."""
+def peer_member(link: Link) -> Member:
+    """Return the member at the other end of a link, with the incarnation in its hello (R2)."""
     assert link.peer_hello is not None
     return Member(link.peer.name, link.peer_hello.incarnation)

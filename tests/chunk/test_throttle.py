@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.load import CLIENT_IDLE_SECONDS, LOCAL_READ_SECONDS, Meter
-from filegrid.chunk.throttle import YIELDING_BYTES_PER_SECOND, Pace
+from filegrid.chunk.throttle import YIELDING_BYTES_PER_SECOND, RepairThrottle
 from filegrid.model import CRITICAL_FACTOR
 from filegrid.simulation.grid import SimulatedGrid
 
@@ -22,7 +22,7 @@ class PaceTests(SynchronousTestCase):
         self.meter = Meter(self.clock, lambda: 0.0)
 
     def seconds(
-        self, pace: Pace, size: int, *, critical: bool = False, nearby: bool = False
+        self, pace: RepairThrottle, size: int, *, critical: bool = False, nearby: bool = False
     ) -> float:
         """How long so much takes when it comes piece by piece, as fast as it may."""
         begun = self.clock.seconds()
@@ -32,14 +32,14 @@ class PaceTests(SynchronousTestCase):
 
     def test_even(self) -> None:
         """The limit holds over any time, short or long: there are no bursts."""
-        pace = Pace(self.runtime, self.meter, 4)
+        pace = RepairThrottle(self.runtime, self.meter, 4)
         for _ in range(3):
             self.assertAlmostEqual(self.seconds(pace, MIB), 0.25, places=2)
             self.clock.advance(10)
 
     def test_critical(self) -> None:
         """Chunks on their last replica come faster."""
-        pace = Pace(self.runtime, self.meter, 4)
+        pace = RepairThrottle(self.runtime, self.meter, 4)
         self.assertAlmostEqual(
             self.seconds(pace, 4 * MIB, critical=True), 1 / CRITICAL_FACTOR, places=2
         )
@@ -47,11 +47,11 @@ class PaceTests(SynchronousTestCase):
     def test_no_limit(self) -> None:
         """Nothing is held back."""
         with self.meter.client():
-            self.assertEqual(self.seconds(Pace(self.runtime, self.meter, 0), 4 * MIB), 0)
+            self.assertEqual(self.seconds(RepairThrottle(self.runtime, self.meter, 0), 4 * MIB), 0)
 
     def test_clients_first(self) -> None:
         """While clients are served, and a moment longer, copies take no more than a part."""
-        pace = Pace(self.runtime, self.meter, FAST)
+        pace = RepairThrottle(self.runtime, self.meter, FAST)
         size = 16 * MIB
         with self.meter.client():
             slowly = self.seconds(pace, size)
@@ -63,7 +63,7 @@ class PaceTests(SynchronousTestCase):
 
     def test_borrowed(self) -> None:
         """Who borrowed a file reads it unseen."""
-        pace = Pace(self.runtime, self.meter, FAST)
+        pace = RepairThrottle(self.runtime, self.meter, FAST)
         self.meter.lent()
         self.clock.advance(LOCAL_READ_SECONDS / 2)
         self.assertGreater(self.seconds(pace, MIB), MIB / YIELDING_BYTES_PER_SECOND / 2)

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.auth.tickets import Keys
 from filegrid.chunk import ticket_check as gate_module
-from filegrid.chunk.ticket_check import Gate
+from filegrid.chunk.ticket_check import TicketChecker
 from filegrid.errors import DiskFailed, IntegrityError, TicketRefused, UnsupportedVersion
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire.values_pb2 import TicketKeys
@@ -30,12 +30,12 @@ class GateTests(SynchronousTestCase):
         self.disk.create("/d/node").close()
         self.gate = self.load()
 
-    def load(self) -> Gate:
-        gate = Gate(self.disk, "/d/tickets", lambda: self.now)
+    def load(self) -> TicketChecker:
+        gate = TicketChecker(self.disk, "/d/tickets", lambda: self.now)
         gate.load()
         return gate
 
-    def is_open(self, gate: Gate, ticket: bytes = b"", peer: Identity = CLIENT) -> bool:
+    def is_open(self, gate: TicketChecker, ticket: bytes = b"", peer: Identity = CLIENT) -> bool:
         try:
             gate.check_reader(peer, CHUNK, ticket)
         except TicketRefused:
@@ -100,6 +100,6 @@ class GateTests(SynchronousTestCase):
             self.is_open(self.gate)
         self.is_open(self.gate, KEYS.maker("bob")(CHUNK))
         self.assertEqual(told, ["a head's ticket is missing", "its ticket is for another client"])
-        self.now += gate_module.TOLD_SECONDS
+        self.now += gate_module.LOG_INTERVAL_SECONDS
         self.is_open(self.gate)
         self.assertEqual(len(told), 3)

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.disk_monitor import DiskMonitor
 from filegrid.chunk.inventory import Inventory
-from filegrid.chunk.volume import Checked, Condition, Volume
+from filegrid.chunk.volume import Condition, DiskHealth, Volume
 from filegrid.chunk.volumes import Volumes
 from filegrid.errors import DiskFailed
 from filegrid.model import Chunk, ChunkId, Digest
@@ -22,7 +22,7 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 def volume(**compact: object) -> Volume:
     """One whose compaction ends so."""
     made = Volume(mock.Mock(), "/disk", mock.Mock(compact=mock.Mock(**compact)))
-    made.last = Checked(condition=Condition.GOOD)
+    made.last = DiskHealth(condition=Condition.GOOD)
     return made
 
 
@@ -66,7 +66,7 @@ class ComingBack(SynchronousTestCase):
     def setUp(self) -> None:
         self.new, self.old = volume(), volume()
         self.volumes = Volumes([self.new, self.old], random.Random(1))
-        self.old.last = Checked(condition=Condition.LOST)
+        self.old.last = DiskHealth(condition=Condition.LOST)
 
     def find_again(self, inventory: Inventory) -> None:
         def run(work: Callable[[], object]) -> Deferred[object]:
@@ -78,7 +78,7 @@ class ComingBack(SynchronousTestCase):
         disks._forget = inventory.listen(self.volumes.changed)
 
         def attach() -> list[Chunk]:
-            self.old.last = Checked(condition=Condition.GOOD)
+            self.old.last = DiskHealth(condition=Condition.GOOD)
             return [CHUNK]
 
         self.old.attach = attach  # type: ignore[method-assign]

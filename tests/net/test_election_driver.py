@@ -28,7 +28,7 @@ from filegrid.election.messages import Message as Said
 from filegrid.election.quorum import Member
 from filegrid.errors import DiskFailed, GridError
 from filegrid.model import Role
-from filegrid.net.election_driver import ROOM_SECONDS, Council, incarnate
+from filegrid.net.election_driver import NO_SPACE_RETRY_SECONDS, ElectionDriver, peer_member
 from filegrid.net.rpc.flow_control import Gate
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
@@ -91,14 +91,14 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.electorate = Electorate()
         self.fatal: list[GridError] = []
         self.said: list[tuple[Member, Said, Ballot]] = []
-        self.council = Council(
+        self.council = ElectionDriver(
             runtime_of(self.clock, self.disk, self.threads),
             self.electorate,
             self.part,
             me=A,
             role=Role.HEAD,
             others=[],
-            member_of=incarnate,
+            member_of=peer_member,
             hello=frame_pb2.Hello,
             ballots=BallotFile(self.disk, "/node/ballot"),
             ballot=Ballot(),
@@ -204,10 +204,10 @@ class CouncilTests(unittest.SynchronousTestCase):
         disk, capacity_bytes = self.disk, self.disk.capacity_bytes
         disk.capacity_bytes = 1
         self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
-        self.clock.advance(2 * ROOM_SECONDS)
+        self.clock.advance(2 * NO_SPACE_RETRY_SECONDS)
         self.assertEqual((self.messages(Vote), self.fatal), ([], []))
         disk.capacity_bytes = capacity_bytes
-        self.clock.advance(ROOM_SECONDS)
+        self.clock.advance(NO_SPACE_RETRY_SECONDS)
         self.assertEqual(self.messages(Vote), [(B, Ballot(4, B))])
 
     def test_shorter_log(self) -> None:

@@ -18,8 +18,8 @@ from filegrid.auth.tickets import Keys
 from filegrid.chunk import receiver
 from filegrid.chunk.fence import Fence
 from filegrid.chunk.store import Store
-from filegrid.chunk.ticket_check import Gate
-from filegrid.chunk.volume import Checked, Condition, Volume
+from filegrid.chunk.ticket_check import TicketChecker
+from filegrid.chunk.volume import Condition, DiskHealth, Volume
 from filegrid.chunk.volumes import Volumes
 from filegrid.client.read.content import Content
 from filegrid.client.read.hedging import Hedges
@@ -71,7 +71,7 @@ from filegrid.head.state.sessions import Sessions
 from filegrid.head.state.trash import Trash
 from filegrid.head.state.tree import FolderTree
 from filegrid.model import ChunkId, Epoch, Identity, SessionId, unique_id
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.rpc.keepalive import Pulse
 from filegrid.net.rpc.link import Link
@@ -205,9 +205,9 @@ def _voters_changed_at_once(patch: Patch) -> None:
 def _empty_mount_points_are_disks(patch: Patch) -> None:
     """What an unmounted disk leaves behind is taken for the disk."""
 
-    def check(volume: Volume) -> Checked:
+    def check(volume: Volume) -> DiskHealth:
         capacity_bytes, free_bytes = volume.store.space()
-        return Checked(
+        return DiskHealth(
             condition=Condition.GOOD, capacity_bytes=capacity_bytes, free_bytes=free_bytes
         )
 
@@ -292,7 +292,7 @@ def _unknown_is_missing(patch: Patch) -> None:
 
 
 def _lease_ignored(patch: Patch) -> None:
-    patch(Council, "may_serve", lambda council: council._serves_until > 0)
+    patch(ElectionDriver, "may_serve", lambda council: council._serves_until > 0)
 
 
 def _results_forgotten(patch: Patch) -> None:
@@ -403,7 +403,7 @@ def _revocations_forgotten(patch: Patch) -> None:
 
 def _tickets_not_looked_at(patch: Patch) -> None:
     """A chunk server serves whoever has a certificate."""
-    patch(Gate, "_check", lambda gate, *asked: None)
+    patch(TicketChecker, "_check", lambda gate, *asked: None)
 
 
 def _tickets_of_anybody(patch: Patch) -> None:

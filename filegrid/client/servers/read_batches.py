@@ -13,7 +13,7 @@ from filegrid.errors import GridError, IntegrityError
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Chunk
 from filegrid.net.chunks.read import SILENCE_SECONDS, fetch_chunks
-from filegrid.net.chunks.write_batch import fitting
+from filegrid.net.chunks.write_batch import count_fitting
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import Replica
@@ -45,7 +45,7 @@ class Fetches:
             server = self._servers[address] = Batches(
                 self._clock,
                 self._tasks,
-                lambda waiting: fitting((one.chunk.length, 0) for one in waiting),
+                lambda waiting: count_fitting((one.chunk.length, 0) for one in waiting),
                 partial(self._fetch, address),
                 FETCHES_IN_FLIGHT,
             )

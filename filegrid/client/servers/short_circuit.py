@@ -16,7 +16,7 @@ from filegrid.errors import GridError, IntegrityError, NotPermitted, TicketRefus
 from filegrid.hashing import BlockVerifier
 from filegrid.lru import LruCache
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, ChunkId, blocks_in
-from filegrid.net.chunks.local_read import borrow
+from filegrid.net.chunks.local_read import open_local
 from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.head_pb2 import Replica
@@ -167,7 +167,7 @@ class ShortCircuit:
 
     async def _borrow(self, replica: Replica, chunk: Chunk, ticket: bytes) -> LocalChunk | None:
         address = Address.parse(replica.address)
-        borrowed = await borrow(self._runtime, self._pool, address, chunk.id, ticket)
+        borrowed = await open_local(self._runtime, self._pool, address, chunk.id, ticket)
         if borrowed is None:
             return None
         local_chunk = LocalChunk(replica, chunk, *borrowed)

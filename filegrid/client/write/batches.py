@@ -29,7 +29,7 @@ from filegrid.errors import (
 )
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Chunk, ChunkId, Digest
-from filegrid.net.chunks.write_batch import fitting, store_together
+from filegrid.net.chunks.write_batch import count_fitting, store_batch
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
@@ -162,7 +162,7 @@ class _Small(Asked[Attempt]):
 
 
 def _count(waiting: Sequence[_Small]) -> int:
-    return fitting((len(one.data), one.origin.ByteSize()) for one in waiting)
+    return count_fitting((len(one.data), one.origin.ByteSize()) for one in waiting)
 
 
 class _Lane:
@@ -254,7 +254,7 @@ class _Lane:
     ) -> Mapping[ChunkId, GridError]:
         """Store all at one server; which could not be, and why."""
         address = Address.parse(target.address)
-        return await store_together(self._pool, address, request, body, self._silence_seconds)
+        return await store_batch(self._pool, address, request, body, self._silence_seconds)
 
     async def _wait_for(self, server: str, answer: Deferred[Mapping[ChunkId, GridError]]) -> None:
         """Nobody waits for a server that is late, but the head hears of it where it fails."""

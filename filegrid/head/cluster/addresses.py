@@ -10,7 +10,7 @@ from filegrid.head.log.head_log import HeadLog
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.view import NamespaceView
 from filegrid.model import Address, Role
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.known_heads import remember_heads, remembered_heads
 from filegrid.net.rpc.dial import MAX_BACKOFF_SECONDS
 from filegrid.net.rpc.link import Link
@@ -44,7 +44,7 @@ class HeadAddresses:
         *,
         namespace: NamespaceView,
         log: HeadLog,
-        council: Council,
+        council: ElectionDriver,
         roster: Roster,
     ) -> None:
         self._runtime = runtime

@@ -21,7 +21,7 @@ from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, choose_successor, 
 from filegrid.head.state.view import NamespaceView
 from filegrid.levels import release_of
 from filegrid.model import Address
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import AddHead
@@ -50,7 +50,7 @@ class Followers:
         *,
         address: Address,
         certificate_expires_ms: Callable[[], int],
-        council: Council,
+        council: ElectionDriver,
         log: HeadLog,
         ledger: CommitPipeline,
         shipping: Shipping,

@@ -19,7 +19,7 @@ from filegrid.head.log.state_transfer import StateReceiver
 from filegrid.head.state.membership import CAUGHT_UP_ENTRIES
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import HEADS, Identity, Role
-from filegrid.net.election_driver import Council, incarnate
+from filegrid.net.election_driver import ElectionDriver, peer_member
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.tasks import shielded
 from filegrid.protocol.wire import head_pb2
@@ -45,7 +45,7 @@ class Standby:
         *,
         folder: DataFolder,
         log: HeadLog,
-        council: Council,
+        council: ElectionDriver,
         verdicts: HealthVerdicts,
         namespace: Namespace,
         rollback: RollbackDetector,
@@ -69,7 +69,7 @@ class Standby:
 
     @answers(HEADS, wire.AppendEntries)
     async def append_entries(self, caller: Caller, request: wire.AppendEntries) -> wire.Appended:
-        sender = incarnate(caller.link)
+        sender = peer_member(caller.link)
         self._rollback.hear(caller.link, Facts(log_index=request.held_index, epoch=request.epoch))
         # Losing the link cancels its calls, but a write in progress must complete.
         answer = await shielded(
@@ -83,7 +83,7 @@ class Standby:
 
     @answers(HEADS, wire.InstallState)
     async def install_state(self, caller: Caller, request: wire.InstallState) -> wire.Appended:
-        sender = incarnate(caller.link)
+        sender = peer_member(caller.link)
         return await shielded(
             self._receiver.take(request, lambda: self._council.obeys(sender, request.epoch))
         )

@@ -14,7 +14,7 @@ from filegrid.election.quorum import Member
 from filegrid.errors import GridError, NotPermitted
 from filegrid.levels import release_of
 from filegrid.model import HEALTH_NODES, Peer
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import gather
@@ -50,7 +50,7 @@ class HealthVerdicts:
     def __init__(
         self,
         runtime: Runtime,
-        council: Council,
+        council: ElectionDriver,
         peers: Sequence[Peer],
         probed: Callable[[], wire.Probed],
     ) -> None:

@@ -26,7 +26,7 @@ from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import Level
 from filegrid.model import digest_of
-from filegrid.net.chunks.write_batch import MAX_BYTES, fitting
+from filegrid.net.chunks.write_batch import MAX_BYTES, count_fitting
 from filegrid.net.tasks import Ends, Tasks, gather
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import StoreChunks
@@ -250,7 +250,7 @@ class Settling(Worker):
         for (replication, _), together in alike.items():
             parcels = []
             while together:
-                count = fitting((len(one.data), one.origin.ByteSize()) for one in together)
+                count = count_fitting((len(one.data), one.origin.ByteSize()) for one in together)
                 parcels.append(_Parcel(deposit, together[:count]))
                 together = together[count:]
             stored = await gather(self._store(parcel, failures) for parcel in parcels)

@@ -20,7 +20,7 @@ from google.protobuf.message import Message
 
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, OutdatedDisk
-from filegrid.net.election_driver import incarnate
+from filegrid.net.election_driver import peer_member
 from filegrid.net.rpc.calls import NoService
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
@@ -76,7 +76,7 @@ class RollbackDetector(NoService):
         assert hello is not None
         if not hello.HasField("on_disk"):
             return
-        member, begins_with = incarnate(link), _facts(hello.on_disk)
+        member, begins_with = peer_member(link), _facts(hello.on_disk)
         known = self._known.get(member)
         if known is None:
             known = self._known[member] = _Known(boot_count=hello.boot_count, run=hello.on_disk.run)
@@ -109,7 +109,7 @@ class RollbackDetector(NoService):
     def hear(self, link: Link, facts: Facts) -> None:
         """The head at the other end has told that so much is on its disk."""
         hello = link.peer_hello
-        known = self._known.get(incarnate(link))
+        known = self._known.get(peer_member(link))
         if known is None or hello is None:
             return
         if hello.boot_count == known.boot_count:

@@ -17,7 +17,7 @@ from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.state.view import NamespaceView
 from filegrid.levels import LATEST, RELEASES, Level, release_of, required_level, supported_level
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -37,7 +37,7 @@ class Upgrade:
     def __init__(
         self,
         log: HeadLog,
-        council: Council,
+        council: ElectionDriver,
         namespace: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],

@@ -16,7 +16,7 @@ from filegrid.head.servers.placement import Candidate, place
 from filegrid.head.state.redundancy_scheme import RedundancyScheme
 from filegrid.levels import Level, supported_level
 from filegrid.model import Address, Chunk, ChunkId, Digest
-from filegrid.net.chunks.write_batch import store_together
+from filegrid.net.chunks.write_batch import store_batch
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin, Hop, StoreChunks, WriteChunk, Written
@@ -124,7 +124,7 @@ class ChunkWriter:
         async def send(name: str) -> None:
             address = Address.parse(self._roster[name].address)
             try:
-                missing = await store_together(
+                missing = await store_batch(
                     self._pool, address, request, body, BATCH_SILENCE_SECONDS
                 )
             except Cancelled:

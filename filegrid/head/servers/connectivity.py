@@ -23,7 +23,7 @@ from filegrid.head.servers.liveness import State
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.worker import Worker
-from filegrid.net.election_driver import Council
+from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks, gather
 from filegrid.protocol.wire import chunk_pb2
@@ -82,7 +82,7 @@ class ConnectivityMonitor(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        council: Council,
+        council: ElectionDriver,
         roster: Roster,
         namespace: Namespace,
         hand_over: Callable[[Member], Awaitable[None]],

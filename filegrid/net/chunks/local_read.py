@@ -1,7 +1,7 @@
-"""The files of chunk servers on this machine, read by whoever may read their chunks.
+"""Short-circuit reads: read a chunk's file directly if its server is on this machine.
 
-The server hands over the open file of a chunk, after the same authorization as for a read. Who
-reads it checks every byte, as it would check what comes over the network (R21).
+The server passes an open file descriptor, after the same authorization as for a network read. The
+reader verifies every byte, just as it does for data from the network (R21).
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ from filegrid.runtime import LentFile, Runtime
 LEND_SECONDS = 5.0
 
 
-async def borrow(
+async def open_local(
     runtime: Runtime, pool: DataPool, address: Address, chunk_id: ChunkId, ticket: bytes = b""
 ) -> tuple[LentFile, wire.Lent] | None:
-    """The open file that has a chunk, and where in it; None where it is on another machine.
+    """Return a chunk's open file and its offsets, or None if the server is on another machine.
 
-    :param ticket: of a client: opens the chunk, where one is needed.
-    :raises NoSuchChunk: where that server does not have the chunk.
-    :raises GridError: where it lends nothing now, or its file cannot be had.
+    :param ticket: a client's ticket for the chunk, if one is required.
+    :raises NoSuchChunk: if the server does not have the chunk.
+    :raises GridError: if the server refuses, or the descriptor cannot be received.
     """
     lending = runtime.lending
     if lending is None:
@@ -38,4 +38,6 @@ async def borrow(
     try:
         return await claimed(borrowing, LentFile.close), lent
     except OSError as error:
-        raise Unavailable(f"its file cannot be borrowed ({error})", str(address)) from None
+        raise Unavailable(
+            f"cannot receive the chunk's file descriptor ({error})", str(address)
+        ) from None

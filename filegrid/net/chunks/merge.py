@@ -1,8 +1,7 @@
-"""One chunk made of parts of others.
+"""Merge extents of existing chunks into one new chunk.
 
-Where the parts lie does not matter: they are read as any peer reads them, and the chunk is written
-through a pipeline as a client would write it. Nothing that comes is checked here: the digest of the
-whole tells the head whether every byte was right.
+The extents are read from whichever servers hold them, and the new chunk is written through an
+ordinary pipeline. The data is not verified here: the head checks the digest of the result.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from filegrid.net.rpc.dial import DataPool
 from filegrid.protocol.wire import chunk_pb2 as wire
 
 SILENCE_SECONDS = 8.0
-"""A source that sends nothing for so long is left for the next one."""
+"""If a source sends nothing for this long, the next source is tried."""
 
 
 async def assemble(
     pool: DataPool, order: wire.Assemble, pause: Callable[[int], Awaitable[None]]
 ) -> wire.Written:
-    """Write the chunk that is ordered.
+    """Write the merged chunk that `order` describes.
 
-    :param pause: waited for after so many bytes.
-    :raises Unavailable: where a part cannot be read from any of its sources.
+    :param pause: awaited with the size of each read, for throttling.
+    :raises Unavailable: if an extent cannot be read from any of its sources.
     """
 
     async def read(offset: int, length: int) -> bytes:
@@ -41,13 +40,13 @@ async def assemble(
 async def _read(
     pool: DataPool, pieces: Sequence[wire.Assemble.Piece], offset: int, length: int
 ) -> bytes:
-    """Up to `length` bytes from `offset` on: no more than the piece there has."""
+    """Read up to `length` bytes at `offset`, stopping at the end of the extent there."""
     for piece in pieces:
         if offset < piece.length:
             break
         offset -= piece.length
     length = min(length, piece.length - offset)
-    error: GridError = Unavailable("no source was named", piece.chunk_id.hex())
+    error: GridError = Unavailable("the merge order lists no source", piece.chunk_id.hex())
     for source in piece.sources:
         try:
             return await fetch_range(
@@ -63,4 +62,6 @@ async def _read(
             )
         except GridError as failure:
             error = failure
-    raise Unavailable(f"a part cannot be read ({error})", piece.chunk_id.hex()) from error
+    raise Unavailable(
+        f"cannot read an extent from any source ({error})", piece.chunk_id.hex()
+    ) from error

@@ -1,4 +1,4 @@
-"""Several small chunks from one chunk server, or a range of one, with one question."""
+"""Read a batch of small chunks, or ranges of one chunk, from a chunk server in one request."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire import chunk_pb2 as wire
 
 SILENCE_SECONDS = 5.0
-"""A replica that sends nothing for so long is left for the next one."""
+"""If a replica sends nothing for this long, the next replica is tried."""
 
 
 async def fetch_chunks(
@@ -25,12 +25,12 @@ async def fetch_chunks(
     timeout_seconds: float,
     came: Callable[[int], None] = lambda _: None,
 ) -> list[memoryview | GridError]:
-    """All bytes of each, unchecked, or why that one cannot be had there.
+    """Return each chunk's unverified data, or the server's error for that chunk.
 
-    :param chunks: no more than fit in a parcel (:mod:`filegrid.chunk.small_batch`).
-    :param tickets: of a client, one for each chunk; empty where none are needed.
-    :param came: told how many more bytes have.
-    :raises GridError: where none can be had.
+    :param chunks: at most one batch (:mod:`filegrid.chunk.small_batch`).
+    :param tickets: a client's ticket for each chunk, or empty if none are required.
+    :param came: called with the number of bytes each time data arrives.
+    :raises GridError: if the whole request fails.
     """
     request = wire.FetchChunks(
         chunk_ids=[chunk.id for chunk in chunks], tickets=tickets if any(tickets) else ()
@@ -50,7 +50,7 @@ async def fetch_chunks(
             found.append(data[at : at + chunk.length])
             at += chunk.length
         if at != len(data):
-            raise MalformedFrame("the chunk server sent other lengths than it should")
+            raise MalformedFrame("the chunk server sent data of the wrong length")
     except Exception:
         pool.drop(link)
         raise
@@ -61,14 +61,14 @@ async def fetch_chunks(
 async def fetch_range(
     pool: DataPool, address: Address, request: wire.ReadChunk, *, timeout_seconds: float
 ) -> bytes:
-    """The bytes that `request` asks for, without their digests, and unchecked."""
+    """Return the requested range, unverified and without block digests."""
     link = await pool.acquire(address)
     sink = _Sink(request.length)
     try:
         await link.open(request, timeout_seconds=timeout_seconds, sink=sink).answer
         data = bytes(sink.whole())
         if len(data) < request.length:
-            raise MalformedFrame("the chunk server sent less than was asked for")
+            raise MalformedFrame("the chunk server sent less data than was requested")
     except Exception:
         pool.drop(link)
         raise
@@ -85,9 +85,9 @@ async def fetch_ranges(
     *,
     timeout_seconds: float,
 ) -> list[memoryview]:
-    """These bytes of a chunk, unchecked.
+    """Return several ranges of a chunk, unverified, in one request if the server supports that.
 
-    :param ranges: where each begins, and how long it is; with one question where the server knows.
+    :param ranges: the offset and length of each range.
     """
     link = await pool.acquire(address)
     at_once = len(ranges) if supported_level(link.peer_hello) >= Level.INLINE else 1
@@ -108,7 +108,7 @@ async def fetch_ranges(
             await link.open(request, timeout_seconds=timeout_seconds, sink=sink).answer
             data = sink.whole()
             if len(data) < size:
-                raise MalformedFrame("the chunk server sent less than was asked for")
+                raise MalformedFrame("the chunk server sent less data than was requested")
             for _, length in together:
                 found.append(data[:length])
                 data = data[length:]
@@ -120,7 +120,7 @@ async def fetch_ranges(
 
 
 class _Sink:
-    """What came; no more of it than was asked for."""
+    """A sink that buffers received data, up to the requested size."""
 
     def __init__(self, most_bytes: int, came: Callable[[int], None] = lambda _: None) -> None:
         self._came = came
@@ -140,5 +140,5 @@ class _Sink:
 
     def whole(self) -> memoryview:
         if self._left_bytes < 0:
-            raise MalformedFrame("the chunk server sent more than was asked for")
+            raise MalformedFrame("the chunk server sent more data than was requested")
         return memoryview(b"".join(self._pieces))

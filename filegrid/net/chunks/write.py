@@ -1,4 +1,4 @@
-"""One chunk into a pipeline of chunk servers."""
+"""Write one chunk through a pipeline of chunk servers."""
 
 from __future__ import annotations
 
@@ -16,27 +16,29 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes
 
 PIECE_BYTES = 256 * 1024
-"""Of one frame: it stays in the processor's cache between the digest and the cipher."""
+"""The frame size, small enough to stay in the CPU cache between hashing and encryption."""
 
 READ_BYTES = 1024 * 1024
-"""Read by one call of a thread; less, and handing over costs more than the work."""
+"""The size of one read in a worker thread. With less, the hand-off costs more than the read."""
 
 HOP_SECONDS = 8.0
-"""Silence of the last server of a pipeline after which the one before it goes on without it."""
+"""The timeout for the last server of a pipeline, after which its predecessor continues without
+it.
+"""
 
 HOP_STEP_SECONDS = 4.0
-"""Added for each server behind: the server nearest to a silent one must be the first to act."""
+"""Added to the timeout per downstream server, so that the nearest server times out first."""
 
 MIN_FIRST_SECONDS = 15.0
-"""Of the first one, whose way may be long and slow."""
+"""The minimum timeout for the first server, which may be behind a slow network path."""
 
 
 def max_silence_seconds(behind: int, waited_for: float = math.inf) -> float:
-    """Of a server in a pipeline, with so many behind it; after that it has failed.
+    """Return the inactivity timeout for a pipeline server that has `behind` servers after it.
 
-    It is for those whose machines give signs of life and that store nothing, as their disks hang.
+    The timeout detects a server that answers keepalives but stores nothing because its disk hangs.
 
-    :param waited_for: how long whoever asks waits for the server that is before it.
+    :param waited_for: the timeout that applies to the preceding server.
     """
     usual = HOP_SECONDS + HOP_STEP_SECONDS * behind
     return usual * min(1.0, waited_for / (usual + HOP_STEP_SECONDS))
@@ -50,12 +52,12 @@ async def store_chunk(
     reached: Callable[[int], None] = lambda _: None,
     at_most: Callable[[float], float] = lambda seconds: seconds,
 ) -> tuple[wire.Written, Digest]:
-    """Send a chunk of `request.most_bytes` bytes; returns what came of it, and its digest.
+    """Send a chunk of `request.most_bytes` bytes. Return the pipeline's response and the digest.
 
-    :param address: of the first server.
-    :param read: gives so many of the chunk's bytes, from an offset on.
-    :param reached: told up to which offset they are on their way.
-    :param at_most: shortens the silence after which the first server has failed.
+    :param address: the first server of the pipeline.
+    :param read: returns the chunk's data for an offset and a length.
+    :param reached: called with the number of bytes sent so far.
+    :param at_most: may shorten the inactivity timeout for the first server.
     """
     link = await pool.acquire(address)
     failed: list[BaseException] = []
@@ -63,7 +65,7 @@ async def store_chunk(
     def give_up(failure: Failure) -> Failure:
         assert failure.value is not None
         failed.append(failure.value)
-        pool.drop(link)  # which wakes a sender that waits for the transport to take more
+        pool.drop(link)  # this wakes a sender that is blocked by backpressure
         return failure
 
     hasher = ChunkHasher()
@@ -77,7 +79,7 @@ async def store_chunk(
         pool.drop(link)
         exchange.answer.addErrback(lambda _: None)
         if failed and isinstance(error, GridError) and not isinstance(error, Cancelled):
-            raise failed[0] from error  # the sender was only woken by it
+            raise failed[0] from error  # raise the cause, not the error that woke the sender
         raise
     pool.release(address, link)
     return written, hasher.digest()
@@ -90,7 +92,7 @@ async def _send(
     hasher: ChunkHasher,
     reached: Callable[[int], None],
 ) -> None:
-    """Send the bytes and their digest, unless an answer comes before that."""
+    """Send the data and its digest, stopping early if a response arrives."""
     offset = 0
     while offset < length and not exchange.answer.called:
         view = memoryview(await read(offset, min(READ_BYTES, length - offset)))
@@ -98,6 +100,6 @@ async def _send(
             piece = view[start : start + PIECE_BYTES]
             offset += len(piece)
             last = offset == length
-            hasher.update(piece)  # here it is in the processor's cache for the cipher
+            hasher.update(piece)  # leaves the data in the CPU cache for encryption
             await exchange.send(piece, last=last, digest=hasher.digest() if last else b"")
             reached(offset)

@@ -1,4 +1,4 @@
-"""Several small chunks to one chunk server, with one question."""
+"""Write a batch of small chunks to one chunk server in one request."""
 
 from __future__ import annotations
 
@@ -11,39 +11,39 @@ from filegrid.net.rpc.exchange import expect
 from filegrid.protocol.wire import chunk_pb2 as wire
 
 MAX_CHUNKS = 128
-"""What a server says of those that it did not store fits in a frame's header."""
+"""The most chunks per batch, so that the list of failures fits in a frame header."""
 
 MAX_BYTES = 1024 * 1024
-"""Of chunks that travel together: nobody waits long for the others."""
+"""The most data per batch, so that no chunk waits long for the others."""
 
-MAX_SAID_BYTES = 32 * 1024
-"""Of what they say of themselves: it fits in a frame's header."""
+MAX_METADATA_BYTES = 32 * 1024
+"""The most chunk metadata per batch, so that it fits in a frame header."""
 
 
-def fitting(sizes: Iterable[tuple[int, int]]) -> int:
-    """How many fit in one parcel, from the first on; one at least, where there is any.
+def count_fitting(sizes: Iterable[tuple[int, int]]) -> int:
+    """Return how many leading chunks fit in one batch: at least one, unless there are none.
 
-    :param sizes: the length of each, and of what it says of itself.
+    :param sizes: the data size and the metadata size of each chunk.
     """
-    count = size = said = 0
-    for count, (length, words) in enumerate(sizes):
-        size, said = size + length, said + words
-        if count == MAX_CHUNKS or (count and (size > MAX_BYTES or said > MAX_SAID_BYTES)):
+    count = size = metadata = 0
+    for count, (length, metadata_length) in enumerate(sizes):
+        size, metadata = size + length, metadata + metadata_length
+        if count == MAX_CHUNKS or (count and (size > MAX_BYTES or metadata > MAX_METADATA_BYTES)):
             return count
     return count + bool(size)
 
 
-async def store_together(
+async def store_batch(
     pool: DataPool,
     address: Address,
     request: wire.StoreChunks,
     body: memoryview,
     timeout_seconds: float,
 ) -> dict[ChunkId, GridError]:
-    """Return once all are durable there but those that are named, with the reason.
+    """Store a batch durably, and return the errors of any chunks that failed.
 
-    :param body: the bytes of all, one behind the other.
-    :raises GridError: where none could be stored, or nobody knows.
+    :param body: the concatenated data of all chunks.
+    :raises GridError: if the whole batch failed, or its outcome is unknown.
     """
     link = await pool.acquire(address)
     try:

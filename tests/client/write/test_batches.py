@@ -122,7 +122,7 @@ class Together(GridCase):
     def test_bounded(self) -> None:
         """A parcel has a bounded length; what does not fit goes in the next."""
         self.patch(write_batch, "MAX_BYTES", 2500)
-        self.patch(write_batch, "MAX_SAID_BYTES", 300)
+        self.patch(write_batch, "MAX_METADATA_BYTES", 300)
         self.patch(write_batch, "MAX_CHUNKS", 4)
         syncs = self.watch_syncs()
         for length in (1000, 1, 3000):

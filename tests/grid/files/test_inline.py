@@ -549,7 +549,7 @@ class Few(InlineCase):
 
     def refuse(self, count: int) -> list[str]:
         """So many servers take nothing from heads; what is sent to the others is noted."""
-        store, sent = write_batch.store_together, list[str]()
+        store, sent = write_batch.store_batch, list[str]()
         refusing = {one.name for one in self.grid.chunk_servers[:count]}
 
         def refuse(pool: DataPool, address: Address, *rest: Any) -> Any:
@@ -558,7 +558,7 @@ class Few(InlineCase):
             sent.append(address.host)
             return store(pool, address, *rest)
 
-        self.patch(chunk_writer, "store_together", refuse)
+        self.patch(chunk_writer, "store_batch", refuse)
         return sent
 
     def test_one_takes_nothing(self) -> None:

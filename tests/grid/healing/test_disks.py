@@ -10,7 +10,7 @@ from unittest import mock
 from filegrid.chunk.disk_monitor import DiskMonitor
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.store import Store
-from filegrid.chunk.volume import Checked, Condition
+from filegrid.chunk.volume import Condition, DiskHealth
 from filegrid.errors import Unavailable
 from filegrid.head.healing import garbage_collector
 from filegrid.model import Chunk
@@ -156,7 +156,7 @@ class Several(DiskCase):
         assert isinstance(self.victim.node, ChunkServer)
         node = self.victim.node
         volume = max(list(node._store)[1:], key=lambda one: len(one.store.ids()))
-        lost = Checked(condition=Condition.LOST, trouble="it has not answered for 5 s")
+        lost = DiskHealth(condition=Condition.LOST, trouble="it has not answered for 5 s")
         with (
             mock.patch("filegrid.chunk.disk_monitor.AT_ONCE", 1),
             mock.patch.object(DiskMonitor, "_pause", lambda disks: disks._runtime.sleep(1)),
