@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
-from collections.abc import Iterator
+from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
@@ -100,13 +100,16 @@ MODULES = {
 }
 
 
-def imported(file: Path) -> Iterator[str]:
-    """Yield every dotted name that a file imports, including inside functions."""
+@cache
+def imported(file: Path) -> set[str]:
+    """Return every dotted name that a file imports, including inside functions."""
+    names: set[str] = set()
     for node in ast.walk(ast.parse(file.read_text())):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            names.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+            names.update(f"{node.module}.{alias.name}" for alias in node.names)
+    return names
 
 
 def module_of(name: str) -> str:
@@ -123,7 +126,7 @@ def layer_of(module: str) -> str:
 
 def imported_layers(file: Path) -> set[str]:
     """Return the layers that a file imports from, counting Twisted as one."""
-    names = set(imported(file))
+    names = imported(file)
     layers = {layer_of(module_of(name)) for name in names if name.startswith("filegrid.")}
     return layers | {"twisted" for name in names if name.startswith("twisted")}
 
@@ -165,7 +168,7 @@ class Imports(SynchronousTestCase):
             for file in (ROOT / package).rglob("*.py"):
                 names = [
                     name
-                    for name in set(imported(file)) - public
+                    for name in imported(file) - public
                     if "_pb2" in name
                     or (name.startswith("filegrid.client.") and not name.startswith(shared))
                 ]
