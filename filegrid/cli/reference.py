@@ -13,7 +13,7 @@ import click
 
 from filegrid.cli.app import cli
 from filegrid.config.client import ClientConfig
-from filegrid.config.schema import Key, keys
+from filegrid.config.schema import SettingKey, keys
 from filegrid.config.settings import Settings
 
 _ROLES = ("head", "chunk", "health", "gateway")
@@ -75,7 +75,7 @@ def _clients() -> Iterator[list[str]]:
         yield [f"`{key.dotted}`", *_said_of(key)]
 
 
-def _said_of(key: Key) -> list[str]:
+def _said_of(key: SettingKey) -> list[str]:
     default = "to be given" if key.required else f"`{_shown(key.default)}`"
     return [default, key.allowed, key.rule.help]
 

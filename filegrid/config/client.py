@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from filegrid.config.schema import expanded, fill, read_toml, setting
+from filegrid.config.schema import expand_home, fill, read_toml, setting
 from filegrid.errors import InvalidRequest, NoSuchPath
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES, Address
 
@@ -100,7 +100,7 @@ def find_client_config(explicit: str | None, environ: Mapping[str, str]) -> Path
     """
     named = explicit or environ.get("FILEGRID_GRID")
     if named:
-        path = expanded(named)
+        path = expand_home(named)
         if not path.exists():
             raise NoSuchPath("no such configuration file", named)
         return path

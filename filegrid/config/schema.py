@@ -1,8 +1,7 @@
-"""Settings as frozen dataclasses: read from TOML and from the command line, checked, written.
+"""Declare settings as frozen dataclasses, and parse, validate and write them.
 
-A *form* is a dataclass of sections, each itself a dataclass whose fields are made by
-:func:`setting`. The form is the only description of its settings: the flags, the checks and the
-messages all come from it.
+A *form* is a dataclass of sections. Each section is a dataclass whose fields are created by
+:func:`setting`. Command-line flags, validation and error messages are all derived from the form.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar, get_type_hints
 
-from filegrid.config.text_file import text_of
+from filegrid.config.text_file import decode_text
 from filegrid.errors import InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Address, Peer
 
@@ -40,12 +39,12 @@ _LISTS: dict[Any, tuple[Any, str]] = {
     Peers: (Peer, "NAME=HOST:PORT"),
     Paths: (Path, "FOLDER"),
 }
-"""What each is a list of, and how that is written."""
+"""The element type of each list type, and the syntax of an element."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rule:
-    """What a setting may be, and what it is for."""
+class SettingRule:
+    """The help text and constraints of a setting."""
 
     help: str
     minimum: float = -math.inf
@@ -53,26 +52,28 @@ class Rule:
     multiple_of: int = 1
     pattern: str = ""
     allowed: str = ""
-    """What the pattern asks for, in words."""
+    """A description of the pattern, for error messages."""
     roles: tuple[str, ...] = ()
-    """The services that read it; all of them where empty."""
+    """The services that use the setting. Empty means all."""
 
 
 def setting(help: str, *, default: object = dataclasses.MISSING, **rule: Any) -> Any:
-    """A field of a section; without a default it has to be given."""
-    made: Any = dataclasses.field(default=default, metadata={"rule": Rule(help=help, **rule)})
+    """Declare a setting as a dataclass field. A setting without a default is required."""
+    made: Any = dataclasses.field(
+        default=default, metadata={"rule": SettingRule(help=help, **rule)}
+    )
     return made
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Key:
+class SettingKey:
     """One setting of a form."""
 
     section: str
     name: str
     kind: Any
     default: object
-    rule: Rule
+    rule: SettingRule
 
     @property
     def dotted(self) -> str:
@@ -80,7 +81,7 @@ class Key:
 
     @property
     def flag(self) -> str:
-        """``grid.chunk_bytes`` on a command line: ``grid-chunk-bytes``."""
+        """The command-line flag: ``grid-chunk-bytes`` for ``grid.chunk_bytes``."""
         return self.dotted.replace(".", "-").replace("_", "-")
 
     @property
@@ -89,7 +90,7 @@ class Key:
 
     @property
     def allowed(self) -> str:
-        """What may be given, in words."""
+        """A description of the valid values, for help and error messages."""
         rule = self.rule
         if self.kind is Path:
             return "a path"
@@ -98,23 +99,23 @@ class Key:
         if self.kind in _LISTS:
             return f"a list of {_LISTS[self.kind][1]}"
         if self.kind is str:
-            return rule.allowed or "a text"
-        text = "a whole number" if self.kind is int else "a number"
+            return rule.allowed or "a string"
+        text = "an integer" if self.kind is int else "a number"
         if rule.multiple_of != 1:
             text += f" that is a multiple of {rule.multiple_of}"
         if rule.maximum < math.inf:
             return f"{text} from {_number(rule.minimum)} to {_number(rule.maximum)}"
-        return text if rule.minimum == -math.inf else f"{text} of {_number(rule.minimum)} or more"
+        return text if rule.minimum == -math.inf else f"{text} of at least {_number(rule.minimum)}"
 
 
-def keys(form: type[Any], role: str = "") -> Iterator[Key]:
-    """Every setting of `form` that `role` reads, in order."""
+def keys(form: type[Any], role: str = "") -> Iterator[SettingKey]:
+    """Yield the settings of `form` that `role` uses, in order."""
     for section, kind in get_type_hints(form).items():
         hints = get_type_hints(kind)
         for field in dataclasses.fields(kind):
-            rule: Rule = field.metadata["rule"]
+            rule: SettingRule = field.metadata["rule"]
             if not role or not rule.roles or role in rule.roles:
-                yield Key(
+                yield SettingKey(
                     section=section,
                     name=field.name,
                     kind=hints[field.name],
@@ -124,32 +125,34 @@ def keys(form: type[Any], role: str = "") -> Iterator[Key]:
 
 
 def read_toml(path: Path) -> dict[str, dict[str, object]]:
-    """The sections of a TOML file.
+    """Read a TOML file and return its sections.
 
-    :raises NoSuchPath: where there is no such file.
-    :raises NotPermitted: where it cannot be read.
-    :raises InvalidRequest: where it is not TOML, or has a key outside of any section.
+    :raises NoSuchPath: if the file does not exist.
+    :raises NotPermitted: if the file cannot be read.
+    :raises InvalidRequest: if the file is not valid TOML or has a key outside any section.
     """
     try:
-        document = tomllib.loads(text_of(path.read_bytes(), path))
+        document = tomllib.loads(decode_text(path.read_bytes(), path))
     except InvalidRequest:
         raise
     except FileNotFoundError:
-        raise NoSuchPath("there is no such configuration file", str(path)) from None
+        raise NoSuchPath("no such configuration file", str(path)) from None
     except OSError as error:
-        raise NotPermitted(f"cannot be read: {error.strerror}", str(path)) from None
+        raise NotPermitted(f"cannot read the file ({error.strerror})", str(path)) from None
     except ValueError as error:  # TOMLDecodeError
-        raise InvalidRequest(f"is not TOML: {error}", str(path)) from None
+        raise InvalidRequest(f"invalid TOML: {error}", str(path)) from None
     for name, table in document.items():
         if not isinstance(table, dict):
             raise InvalidRequest(
-                "stands outside of any section", f"{path}: {name}", advice="begin with [section]"
+                "this key is not in a section",
+                f"{path}: {name}",
+                advice="put it below a [section] header",
             )
     return document
 
 
 def write_toml(sections: Mapping[str, Mapping[str, Toml]]) -> str:
-    """The text of a TOML file. Names of sections and keys are those of a form: bare."""
+    """Format sections as TOML. Section and key names are not quoted, so they must be bare keys."""
     parts = []
     for section, table in sections.items():
         lines = [f"{name} = {literal(value)}" for name, value in table.items()]
@@ -167,40 +170,42 @@ def fill(
     overrides_source: str = "command line",
     role: str = "",
 ) -> F:
-    """Make a `form` of what a file and a command line say.
+    """Build an instance of `form` from a TOML document and command-line overrides.
 
     :param document: the file's sections.
-    :param source: what errors call the file.
-    :param base: the folder that relative paths in the document start from; those of the overrides
-        start from the working folder.
-    :param overrides: texts by ``section.key``; they win.
-    :raises InvalidRequest: in one line: where, which setting, what it is, what is allowed.
+    :param source: the name of the file in error messages.
+    :param base: the folder against which relative paths in the document are resolved. Paths in the
+        overrides are relative to the working directory.
+    :param overrides: unparsed values by ``section.key``. They take precedence over the document.
+    :raises InvalidRequest: with the source, the setting, its value and the valid values.
     """
     known = {key.dotted: key for key in keys(form, role)}
     everywhere = {key.dotted for key in keys(form)}
     values: dict[str, dict[str, object]] = {section: {} for section in get_type_hints(form)}
     for section, table in document.items():
         if section not in values and not table:
-            raise InvalidRequest("there is no such section", f"{source}: {section}")
+            raise InvalidRequest("unknown section", f"{source}: {section}")
         for name, value in table.items():
             subject = f"{source}: {section}.{name}"
-            key = _known(f"{section}.{name}", known, everywhere, subject, role)
+            key = _look_up(f"{section}.{name}", known, everywhere, subject, role)
             values[section][name] = convert(key, value, subject, base)
     for dotted, text in (overrides or {}).items():
         subject = f"{overrides_source}: {dotted}"
-        key = _known(dotted, known, everywhere, subject, role)
+        key = _look_up(dotted, known, everywhere, subject, role)
         values[key.section][key.name] = convert(key, parse_text(key, text), subject, Path.cwd())
     for key in keys(form):
         if key.required and key.name not in values[key.section]:
             if key.dotted in known:
-                raise InvalidRequest("is missing", f"{source}: {key.dotted}", advice=_give(key))
-            values[key.section][key.name] = None  # nobody reads it
+                raise InvalidRequest(
+                    "this setting is required", f"{source}: {key.dotted}", advice=_expected(key)
+                )
+            values[key.section][key.name] = None  # not used by this role
     kinds = get_type_hints(form)
     return form(**{section: kinds[section](**given) for section, given in values.items()})
 
 
-def parse_text(key: Key, text: str) -> Toml:
-    """What `text`, from a command line, says; the text itself where it is no number."""
+def parse_text(key: SettingKey, text: str) -> Toml:
+    """Parse a command-line value. Text that is not a valid number is returned unchanged."""
     if key.kind in _LISTS:
         return [part.strip() for part in text.split(",") if part.strip()]
     for number in (int, float):
@@ -212,98 +217,102 @@ def parse_text(key: Key, text: str) -> Toml:
     return text
 
 
-def expanded(path: str | Path) -> Path:
-    """With the person's home in the place of ``~``.
+def expand_home(path: str | Path) -> Path:
+    """Expand a leading ``~`` to the user's home folder.
 
-    :raises InvalidRequest: where that is not known, as in a container whose user has no name.
+    :raises InvalidRequest: if the home folder is unknown, as in a container with an unnamed user.
     """
     found = os.path.expanduser(path)  # noqa: PTH111  # Path's own raises RuntimeError
     if str(found).startswith("~"):
         raise InvalidRequest(
-            "the home of this user is not known", str(path), advice="set HOME, or write it out"
+            "cannot determine the user's home folder",
+            str(path),
+            advice="set HOME, or give the full path",
         )
     return Path(found)
 
 
 def _path(text: str, base: Path) -> Path:
-    return Path(os.path.normpath(base.absolute() / expanded(text)))
+    return Path(os.path.normpath(base.absolute() / expand_home(text)))
 
 
-def convert(key: Key, value: object, subject: str, base: Path) -> object:
-    """`value`, as TOML or :func:`parse_text` gave it, as the field's type.
+def convert(key: SettingKey, value: object, subject: str, base: Path) -> object:
+    """Convert a value from TOML or :func:`parse_text` to the setting's type.
 
-    :raises InvalidRequest: where it has the wrong type or is not allowed.
+    :raises InvalidRequest: if the value has the wrong type or violates a constraint.
     """
-    wrong = InvalidRequest(f"{_shown(value)} is not allowed", subject, advice=_give(key))
+    invalid = InvalidRequest(f"invalid value {_abbreviate(value)}", subject, advice=_expected(key))
     if key.kind in (int, float):
-        return _converted_number(key, value, wrong)
+        return _converted_number(key, value, invalid)
     if key.kind in _LISTS:
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-            raise wrong
+            raise invalid
         if key.kind == Paths:
             return tuple(_path(item, base) for item in value)
-        return tuple(_parsed(_LISTS[key.kind][0], item, wrong) for item in value)
+        return tuple(_parsed(_LISTS[key.kind][0], item, invalid) for item in value)
     if not isinstance(value, str) or (not value and key.required):
-        raise wrong
+        raise invalid
     if key.kind is Address:
-        return _parsed(Address, value, wrong)
+        return _parsed(Address, value, invalid)
     if key.kind is Path:
         return _path(value, base)
     if key.rule.pattern and not re.fullmatch(key.rule.pattern, value):
-        raise wrong
+        raise invalid
     return value
 
 
-def _converted_number(key: Key, value: object, wrong: InvalidRequest) -> int | float:
+def _converted_number(key: SettingKey, value: object, invalid: InvalidRequest) -> int | float:
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not math.isfinite(value):
-        raise wrong
+        raise invalid
     if key.kind is int and not isinstance(value, int):
-        raise wrong
+        raise invalid
     rule = key.rule
     if not rule.minimum <= value <= rule.maximum:
-        raise wrong
+        raise invalid
     if key.kind is int and value % rule.multiple_of:
-        raise wrong
+        raise invalid
     return float(value) if key.kind is float else value
 
 
-def _parsed(kind: Any, text: str, wrong: InvalidRequest) -> object:
+def _parsed(kind: Any, text: str, invalid: InvalidRequest) -> object:
     try:
         made: object = kind.parse(text)
         return made
     except InvalidRequest as error:
-        advice = error.advice or wrong.advice
-        raise InvalidRequest(wrong.what, wrong.subject, advice=advice) from None
+        advice = error.advice or invalid.advice
+        raise InvalidRequest(invalid.what, invalid.subject, advice=advice) from None
 
 
-def _known(
-    dotted: str, known: Mapping[str, Key], everywhere: set[str], subject: str, role: str
-) -> Key:
+def _look_up(
+    dotted: str, known: Mapping[str, SettingKey], everywhere: set[str], subject: str, role: str
+) -> SettingKey:
     if dotted in known:
         return known[dotted]
     if dotted in everywhere:
-        raise InvalidRequest(f"a {role} has no such setting", subject, advice="remove it")
+        raise InvalidRequest(
+            f"this setting does not apply to a {role} node", subject, advice="remove it"
+        )
     name = dotted.rpartition(".")[2]
     elsewhere = [key.dotted for key in known.values() if key.name == name]
     near = elsewhere or difflib.get_close_matches(dotted, known, n=1)
     advice = f"did you mean {near[0]}?" if near else "remove it"
-    raise InvalidRequest("there is no such setting", subject, advice=advice)
+    raise InvalidRequest("unknown setting", subject, advice=advice)
 
 
-def _give(key: Key) -> str:
-    return f"give {key.allowed}"
+def _expected(key: SettingKey) -> str:
+    return f"expected {key.allowed}"
 
 
 def _number(value: float) -> str:
     return str(int(value)) if value == int(value) else str(value)
 
 
-def _shown(value: object) -> str:
+def _abbreviate(value: object) -> str:
     text = json.dumps(value, ensure_ascii=False, default=str)
     return text if len(text) <= 60 else text[:57] + "..."
 
 
 def literal(value: Toml) -> str:
-    """How TOML writes it."""
-    # A JSON string is a TOML basic string but for DEL, which TOML wants escaped.
+    """Format a value as a TOML literal."""
+    # A JSON string is a valid TOML basic string, except that TOML requires DEL to be escaped.
     return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")

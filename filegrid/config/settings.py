@@ -1,7 +1,7 @@
-"""The settings of the services: what there is, what it may be, what it is for.
+"""The settings of the services, with their defaults, limits and help.
 
-A service reads a TOML file, in which each section below is a table; each key is also a flag of
-its command line (:class:`filegrid.service.options.ServiceOptions`), and a flag wins over the file.
+A service reads a TOML file with one table for each section below. Every key is also a command-line
+flag (:class:`filegrid.service.options.ServiceOptions`), which takes precedence over the file.
 """
 
 from __future__ import annotations
@@ -20,22 +20,22 @@ _MIB = 1024 * 1024
 NAME_PATTERN = r"[A-Za-z0-9][A-Za-z0-9._-]{0,63}"
 NAME_ALLOWED = "a name of up to 64 letters, digits, '.', '_' and '-'"
 
-_OWN_TO_EACH_NODE = ("node.", "tls.", "election.priority")
+_PER_NODE_PREFIXES = ("node.", "tls.", "election.priority")
 
 HEAD = ("head",)
 CHUNK = ("chunk",)
 HEALTH = ("health",)
 GATEWAY = ("gateway",)
 _NODES = HEAD + CHUNK + HEALTH
-"""Those that others of the grid call."""
+"""The roles that accept connections from other nodes."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grid:
-    """What holds for the files of the whole grid."""
+    """Grid-wide settings for files."""
 
     chunk_bytes: int = setting(
-        "length of a chunk; files are cut into chunks of this length",
+        "the size of the chunks into which files are split",
         default=DEFAULT_CHUNK_BYTES,
         minimum=BLOCK_BYTES,
         maximum=MAX_CHUNK_BYTES,
@@ -43,46 +43,46 @@ class Grid:
         roles=HEAD + CHUNK,
     )
     replication: int = setting(
-        "replicas of each chunk, where a file asks for no other number",
+        "the default number of replicas of each chunk",
         default=3,
         minimum=1,
         maximum=10,
         roles=HEAD,
     )
     min_replicas: int = setting(
-        "replicas that must be on disk before a write is acknowledged where a server failed"
-        " meanwhile (never more than the file's replication)",
+        "replicas that must be on disk before a write is acknowledged if a server fails during "
+        "the write (capped at the file's replication)",
         default=2,
         minimum=1,
         maximum=10,
         roles=HEAD,
     )
     trash_seconds: int = setting(
-        "how long a removed or replaced file can be restored; 0: not at all",
+        "how long removed and replaced files stay in the trash; 0 disables the trash",
         default=DAY_SECONDS,
         minimum=0,
         maximum=3650 * DAY_SECONDS,
         roles=HEAD,
     )
     collection_grace_seconds: int = setting(
-        "how long chunks that no file needs stay on the servers; below an hour, readers of a"
-        " replaced file may be cut off",
+        "how long unreferenced chunks are kept before garbage collection; below an hour, reads "
+        "of a replaced file may fail midway",
         default=3600,
         minimum=0,
         maximum=365 * DAY_SECONDS,
         roles=HEAD,
     )
     inline_bytes: int = setting(
-        "files up to this length are published together with their contents, which go to chunk"
-        " servers soon after; 0: none",
+        "files up to this size are committed with their metadata and flushed to chunk servers "
+        "soon after; 0 disables inline data",
         default=16 * 1024,
         minimum=0,
         maximum=MAX_INLINE_BYTES,
         roles=HEAD,
     )
     ticket_seconds: int = setting(
-        "where rights are granted, how long a client goes on with the chunks of a file before the"
-        " heads look at its rights again; at most twice that",
+        "if grants are in use, how long a client may access a file's chunks before the heads "
+        "check its permissions again; it can take up to twice as long",
         default=300,
         minimum=1,
         maximum=DAY_SECONDS,
@@ -91,18 +91,18 @@ class Grid:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Election:
-    """How heads settle who leads, and health nodes who coordinates."""
+class ElectionSettings:
+    """Settings for the election of the leader and of the health coordinator."""
 
     lease_seconds: float = setting(
-        "how long a head leads without renewal: about the pause when a leader dies",
+        "the length of the leader's lease, and roughly the pause after a leader dies",
         default=1.0,
         minimum=0.5,
         maximum=60,
         roles=HEAD + HEALTH,
     )
     priority: int = setting(
-        "a head with a higher priority than the leader's takes over calmly, once it has caught up",
+        "a head with a higher priority than the leader takes over gracefully once it has caught up",
         default=0,
         minimum=0,
         maximum=1000,
@@ -111,25 +111,26 @@ class Election:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Health:
-    """How health nodes judge the head that leads."""
+class HealthSettings:
+    """Settings for the health nodes' monitoring of the leader."""
 
     probe_seconds: float = setting(
-        "time between two probes of a head",
+        "the interval between probes of a head",
         default=0.2,
         minimum=0.05,
         maximum=1,
         roles=HEALTH,
     )
     silent_seconds: float = setting(
-        "silence after which the leader is found unfit: some probes long, so that one may be lost",
+        "how long the leader may be unresponsive before it is declared unfit; allow several "
+        "probes, so that one can be lost",
         default=0.7,
         minimum=0.1,
         maximum=60,
         roles=HEALTH,
     )
     stuck_seconds: float = setting(
-        "how long the leader's disk may hang, or its log stand still, before it is found unfit",
+        "how long the leader's disk may hang, or its log stall, before it is declared unfit",
         default=3.0,
         minimum=0.5,
         maximum=600,
@@ -139,32 +140,31 @@ class Health:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Chunk:
-    """How heads judge chunk servers."""
+    """Settings for the failure detection of chunk servers."""
 
     heartbeat_seconds: float = setting(
-        "time between two heartbeats of a chunk server",
+        "the interval between a chunk server's heartbeats",
         default=1.0,
         minimum=0.05,
         maximum=60,
         roles=HEAD + CHUNK,
     )
     suspect_seconds: float = setting(
-        "silence after which a chunk server gets no new chunks",
+        "time without a heartbeat after which a chunk server receives no new chunks",
         default=2.0,
         minimum=0.1,
         maximum=600,
         roles=HEAD + CHUNK,
     )
     dead_seconds: float = setting(
-        "silence after which a chunk server's replicas are made anew elsewhere",
+        "time without a heartbeat after which a chunk server's chunks are re-replicated",
         default=5.0,
         minimum=0.2,
         maximum=DAY_SECONDS,
         roles=HEAD + CHUNK,
     )
     maintenance_seconds: float = setting(
-        "how long a chunk server that was stopped in good order may be away before its replicas"
-        " are made anew",
+        "how long a cleanly stopped chunk server may be down before its chunks are re-replicated",
         default=60.0,
         minimum=0,
         maximum=DAY_SECONDS,
@@ -173,21 +173,21 @@ class Chunk:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Repair:
-    """How replicas are made anew."""
+class RepairSettings:
+    """Settings for re-replication."""
 
     mib_per_second: float = setting(
-        "MiB a second that each chunk server reads, and as many that it writes, for repair and"
-        " balance, but 64 at most while it serves clients; four times as many of chunks on their"
-        " last replica; 0: no limit",
+        "each chunk server's limit, in MiB/s, for reads and for writes by repair and balancing; "
+        "capped at 64 while it serves clients, and four times higher for chunks with one "
+        "replica left; 0 means unlimited",
         default=200.0,
         minimum=0,
         maximum=1_000_000,
         roles=HEAD + CHUNK,
     )
     restraint_seconds: float = setting(
-        "how long to wait where more than a third of the chunk servers, or a rack, vanish together,"
-        " before more is repaired than chunks on their last replica",
+        "the repair delay after a rack or more than a third of the chunk servers fail together; "
+        "chunks with one replica left are repaired without delay",
         default=15.0,
         minimum=0,
         maximum=DAY_SECONDS,
@@ -196,11 +196,12 @@ class Repair:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Scrub:
-    """How disks are read back."""
+class ScrubSettings:
+    """Settings for scrubbing: the periodic verification of stored chunks."""
 
     days: float = setting(
-        "days in which a chunk server reads and checks everything that it holds; 0: never",
+        "the period in which a chunk server reads and verifies all of its data; 0 disables "
+        "scrubbing",
         default=14.0,
         minimum=0,
         maximum=365,
@@ -209,12 +210,12 @@ class Scrub:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Balance:
-    """How evenly chunk servers are filled."""
+class BalanceSettings:
+    """Settings for balancing disk usage across chunk servers."""
 
     band_percent: float = setting(
-        "how far from the mean, in percent of its capacity, a chunk server's use may be before"
-        " replicas move",
+        "how far a chunk server's usage may be from the mean, in percent of its capacity, "
+        "before replicas are moved",
         default=5.0,
         minimum=0.1,
         maximum=100,
@@ -223,12 +224,12 @@ class Balance:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Backup:
-    """How often the grid keeps a copy of its metadata on its own chunk servers."""
+class BackupSettings:
+    """Settings for automatic metadata backups."""
 
     interval_seconds: int = setting(
-        "time between two backups of the metadata that the grid keeps in its own chunk servers"
-        " (the last 24 stay); 0: none",
+        "the interval between metadata backups, which are stored on the grid's own chunk "
+        "servers (the last 24 are kept); 0 disables them",
         default=3600,
         minimum=0,
         maximum=30 * DAY_SECONDS,
@@ -237,50 +238,55 @@ class Backup:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Node:
-    """This one node."""
+class NodeSettings:
+    """Settings that are specific to one node."""
 
     name: str = setting(
-        "name of this node, as in its certificate", pattern=NAME_PATTERN, allowed=NAME_ALLOWED
+        "the node's name, as it appears in its certificate",
+        pattern=NAME_PATTERN,
+        allowed=NAME_ALLOWED,
     )
-    data: Path = setting("folder of this node's data", roles=_NODES)
-    listen: Address = setting("where it listens: HOST:PORT; [::]:PORT or 0.0.0.0:PORT for all")
+    data: Path = setting("the node's data folder", roles=_NODES)
+    listen: Address = setting(
+        "HOST:PORT to listen on; use [::]:PORT or 0.0.0.0:PORT for all interfaces"
+    )
     advertise: str = setting(
-        "HOST:PORT where others reach it; left empty, as it listens",
+        "HOST:PORT at which other nodes reach this one; if empty, node.listen is used",
         default="",
         pattern=r"(.+:\d+)?",
         allowed="HOST:PORT",
         roles=_NODES,
     )
     monitor: str = setting(
-        "HOST:PORT where it answers /metrics, /health/live and /health/ready of itself alone: by"
-        " HTTP on 127.0.0.1, elsewhere by HTTPS; empty: nowhere",
+        "HOST:PORT for this node's /metrics, /health/live and /health/ready, served by HTTP on "
+        "127.0.0.1 and by HTTPS on other addresses; empty disables them",
         default="",
         pattern=r"(.+:\d+)?",
         allowed="HOST:PORT",
         roles=_NODES,
     )
-    heads: tuple[Address, ...] = setting("HOST:PORT of every head of the grid")
+    heads: tuple[Address, ...] = setting("HOST:PORT of each head")
     health: tuple[Peer, ...] = setting(
-        "NAME=HOST:PORT of every health node of the grid: an odd number, or none",
+        "NAME=HOST:PORT of each health node; list an odd number of them, or none",
         default=(),
         roles=HEAD + HEALTH,
     )
     disks: tuple[Path, ...] = setting(
-        "further folders for chunks, each on a disk of its own; when one fails, only what is on it"
-        " is made anew",
+        "additional chunk folders, each on its own disk; if a disk fails, only its chunks are "
+        "re-replicated",
         default=(),
         roles=CHUNK,
     )
     rack: str = setting(
-        "what it shares its fate with, from the largest down: room/rack; replicas are spread",
+        "the node's failure domain, largest unit first, such as room/rack; replicas are spread "
+        "across racks",
         default="default/r1",
         pattern=RACK,
         allowed=RACK_ALLOWED,
         roles=CHUNK + GATEWAY,
     )
     reserve_bytes: int = setting(
-        "bytes of the disk left free: below this no new chunk is taken",
+        "disk space to keep free; with less, the server accepts no new chunks",
         default=256 * _MIB,
         minimum=0,
         roles=CHUNK,
@@ -288,12 +294,12 @@ class Node:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Gateway:
-    """How a gateway serves programs that do not know FileGrid."""
+class GatewaySettings:
+    """Settings for the HTTPS and S3 gateway."""
 
     shared_port: str = setting(
-        "yes: several gateways of one user may listen on the same port of a machine, and share the"
-        " work",
+        "if yes, several gateway processes of the same user can listen on one port and share "
+        "the load",
         default="no",
         pattern="yes|no",
         allowed="yes or no",
@@ -302,15 +308,15 @@ class Gateway:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Log:
-    """What is in the logs."""
+class LogSettings:
+    """Settings for logging."""
 
     format: str = setting(
-        "how each line is written", default="text", pattern="text|json", allowed="text or json"
+        "the format of log lines", default="text", pattern="text|json", allowed="text or json"
     )
     slow_seconds: float = setting(
-        "how long a request may take before the log tells where its time went, and a second more"
-        " for each 16 MiB that it moves; 0: it never does",
+        "log a timing breakdown of requests that take longer than this, plus one second per 16 "
+        "MiB transferred; 0 disables it",
         default=1.0,
         minimum=0,
         maximum=3600,
@@ -319,121 +325,130 @@ class Log:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Settings:
-    """All that a service is told. Keys that its role does not read have their defaults, or None."""
+    """All settings of a service. Those that its role does not use have their defaults, or None."""
 
     grid: Grid = field(default_factory=Grid)
-    election: Election = field(default_factory=Election)
-    health: Health = field(default_factory=Health)
+    election: ElectionSettings = field(default_factory=ElectionSettings)
+    health: HealthSettings = field(default_factory=HealthSettings)
     chunk: Chunk = field(default_factory=Chunk)
-    repair: Repair = field(default_factory=Repair)
-    scrub: Scrub = field(default_factory=Scrub)
-    balance: Balance = field(default_factory=Balance)
-    backup: Backup = field(default_factory=Backup)
-    gateway: Gateway = field(default_factory=Gateway)
-    log: Log = field(default_factory=Log)
-    node: Node
+    repair: RepairSettings = field(default_factory=RepairSettings)
+    scrub: ScrubSettings = field(default_factory=ScrubSettings)
+    balance: BalanceSettings = field(default_factory=BalanceSettings)
+    backup: BackupSettings = field(default_factory=BackupSettings)
+    gateway: GatewaySettings = field(default_factory=GatewaySettings)
+    log: LogSettings = field(default_factory=LogSettings)
+    node: NodeSettings
     tls: Tls
 
     @property
     def address(self) -> Address:
-        """Where others reach this node."""
+        """The address at which other nodes reach this one."""
         return Address.parse(self.node.advertise) if self.node.advertise else self.node.listen
 
     @property
     def other_heads(self) -> tuple[Address, ...]:
-        """The heads that are named, but for this node."""
+        """The configured heads, excluding this node."""
         return tuple(one for one in self.node.heads if not one.is_same(self.address))
 
 
 def load(path: Path | None, role: str, overrides: Mapping[str, str] | None = None) -> Settings:
-    """The settings of a service.
+    """Load and validate the settings of a service.
 
-    :param path: its TOML file; None where the command line says it all.
+    :param path: the TOML file, or None if all settings come from the command line.
     :param role: ``head``, ``chunk``, ``health`` or ``gateway``.
-    :param overrides: texts by ``section.key``.
-    :raises InvalidRequest: one line: file, key, what it is and what is allowed.
-    :raises NoSuchPath: where there is no such file.
+    :param overrides: unparsed values by ``section.key``.
+    :raises InvalidRequest: with the file, the setting, its value and the valid values.
+    :raises NoSuchPath: if the file does not exist.
     """
     document = read_toml(path) if path else {}
     base = path.parent if path else Path.cwd()
     source = str(path) if path else "command line"
     settings = fill(Settings, document, source=source, base=base, overrides=overrides, role=role)
-    _check_together(settings, source)
+    _check_consistency(settings, source)
     if role != "gateway":
         _check_address(settings, source)
     return settings
 
 
 def check_overrides(overrides: Mapping[str, str], source: str) -> Settings:
-    """What `overrides` (texts by ``section.key``, of any role) make of the defaults.
+    """Validate `overrides`, and return the default settings with them applied.
 
-    :param source: what errors call them.
-    :raises InvalidRequest: as :func:`load` does.
+    :param overrides: unparsed values by ``section.key``, for any role.
+    :param source: the name of their origin in error messages.
+    :raises InvalidRequest: if a setting is unknown or invalid.
     """
-    anything: dict[str, dict[str, object]] = {
+    placeholders: dict[str, dict[str, object]] = {
         "node": {"name": "node", "data": "data", "listen": "localhost:1", "heads": ["localhost:1"]},
         "tls": {"certificate": "node.pem", "authority": "ca.pem"},
     }
     settings = fill(
         Settings,
-        anything,
+        placeholders,
         source=source,
         base=Path.cwd(),
         overrides=overrides,
         overrides_source=source,
     )
-    _check_together(settings, source)
+    _check_consistency(settings, source)
     return settings
 
 
 def flags(role: str) -> Iterator[tuple[str, str, object, str]]:
-    """Each setting of `role`: its dotted name, its flag, its default (None: required), its help."""
+    """Yield the dotted name, flag, default (None if required) and help of each setting of
+    `role`.
+    """
     for key in keys(Settings, role):
         default = None if key.default is MISSING else key.default
         yield key.dotted, key.flag, default, key.rule.help
 
 
 def shared(settings: Settings) -> dict[str, str]:
-    """What a head's settings say that new nodes are to be told alike, and is no default; texts by
-    ``section.key``."""
+    """Return a head's grid-wide, non-default settings by ``section.key``, for new nodes to
+    adopt.
+    """
     found = {}
     for key in keys(Settings, "head"):
         value = getattr(getattr(settings, key.section), key.name)
-        if not key.dotted.startswith(_OWN_TO_EACH_NODE) and value != key.default:
+        if not key.dotted.startswith(_PER_NODE_PREFIXES) and value != key.default:
             found[key.dotted] = str(value)
     return found
 
 
-def _check_together(settings: Settings, source: str) -> None:
-    """Refuse what no single key shows to be wrong."""
+def _check_consistency(settings: Settings, source: str) -> None:
+    """Check the constraints that involve more than one value."""
     chunk = settings.chunk
-    # Where dead_seconds is the shorter one, a silent server is simply never suspect before.
+    # If dead_seconds is the shorter, a silent server skips the suspect state.
     silence_seconds = min(chunk.suspect_seconds, chunk.dead_seconds)
     if chunk.heartbeat_seconds >= silence_seconds:
         raise InvalidRequest(
-            f"a heartbeat every {chunk.heartbeat_seconds:g} s is too rare where"
-            f" {silence_seconds:g} s of silence count",
+            f"the heartbeat interval ({chunk.heartbeat_seconds:g} s) is not shorter than the "
+            f"heartbeat timeout ({silence_seconds:g} s)",
             f"{source}: chunk.heartbeat_seconds",
             advice="make it shorter than suspect_seconds and dead_seconds",
         )
     if settings.health.silent_seconds < 2 * settings.health.probe_seconds:
         raise InvalidRequest(
-            f"with a probe every {settings.health.probe_seconds:g} s, one that is lost would do",
+            f"with a probe every {settings.health.probe_seconds:g} s, a single lost probe would "
+            "make the leader unfit",
             f"{source}: health.silent_seconds",
-            advice="make it twice probe_seconds at least",
+            advice="set it to at least twice probe_seconds",
         )
     names = {peer.name for peer in settings.node.health}
     if len(names) != len(settings.node.health) or (names and len(names) % 2 == 0):
         raise InvalidRequest(
-            "a majority decides: name an odd number of health nodes, each once",
+            "health nodes decide by majority, so list an odd number of them, each once",
             f"{source}: node.health",
         )
     if not settings.node.heads:
-        raise InvalidRequest("names no head", f"{source}: node.heads", advice="give addresses")
+        raise InvalidRequest(
+            "no heads are listed",
+            f"{source}: node.heads",
+            advice="add the address of at least one head",
+        )
 
 
 def _check_address(settings: Settings, source: str) -> None:
-    """Refuse where others could not reach the node."""
+    """Check that the node has an address that other nodes can connect to."""
     if settings.node.advertise:
         try:
             Address.parse(settings.node.advertise)
@@ -441,5 +456,7 @@ def _check_address(settings: Settings, source: str) -> None:
             raise InvalidRequest(str(error), f"{source}: node.advertise") from None
     elif settings.node.listen.host in ("0.0.0.0", "::"):
         raise InvalidRequest(
-            "is missing", f"{source}: node.advertise", advice="say where others reach this node"
+            "this setting is required if node.listen is a wildcard address",
+            f"{source}: node.advertise",
+            advice="set it to the HOST:PORT at which other nodes reach this one",
         )

@@ -17,7 +17,7 @@ from shlex import quote
 
 import psutil
 
-from filegrid.config.schema import expanded
+from filegrid.config.schema import expand_home
 from filegrid.deploy.executables import one_file, twistd
 from filegrid.deploy.local_gateways import keep_gateways
 from filegrid.deploy.local_home import (
@@ -65,7 +65,7 @@ class LocalGrid:
     """
 
     def __init__(self, folder: str | Path, twistd: Sequence[str] = TWISTD) -> None:
-        self.folder = expanded(folder).resolve()
+        self.folder = expand_home(folder).resolve()
         self._twistd = twistd
         self._not_started: dict[str, Unavailable] = {}
 

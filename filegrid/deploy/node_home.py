@@ -24,7 +24,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from filegrid.cli.commands.config import filled, unit
+from filegrid.cli.commands.config import fill_sample, unit
 from filegrid.cli.common.authority import authority_folder, certificate_file
 from filegrid.cli.common.output import note
 from filegrid.config.schema import Toml, keys, parse_text, write_toml
@@ -127,7 +127,7 @@ class JoinedHome:
         }
         if identity.role is Role.HEALTH and "node.health" not in self._settings:
             values["node.health"] = _with(enrolled.health, Peer(identity.name, address))
-        write_whole(self.config_file, filled(role, values).encode(), mode=0o644)
+        write_whole(self.config_file, fill_sample(role, values).encode(), mode=0o644)
         settings = load(self.config_file, role)
         if identity.role is Role.CHUNK:
             _make_data(settings, identity)

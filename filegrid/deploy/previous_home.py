@@ -19,7 +19,7 @@ from typing import Any
 
 from filegrid.cli.common.authority import authority_folder, certificate_file
 from filegrid.cli.common.output import note
-from filegrid.config.schema import expanded, read_toml, write_toml
+from filegrid.config.schema import expand_home, read_toml, write_toml
 from filegrid.deploy.local_home import Home, Shape, has_home, load_home
 from filegrid.errors import InvalidRequest, NoSuchPath, WrongGrid
 from filegrid.model import Role
@@ -54,7 +54,7 @@ class PreviousHome:
         :raises InvalidRequest: where a chunk server runs on its data.
         :raises WrongGrid: where the data is of several grids.
         """
-        folder = expanded(folder).resolve()
+        folder = expand_home(folder).resolve()
         found = dict(_data_folders(folder / "nodes"))
         servers = {name: path for name, (_, path) in found.items()}
         if not servers:

@@ -23,7 +23,7 @@ from filegrid.config.client import Tls
 from filegrid.config.known_heads import KnownHeads
 from filegrid.config.settings import Chunk as ChunkSettings
 from filegrid.config.settings import Grid as GridSettings
-from filegrid.config.settings import Node, Settings
+from filegrid.config.settings import NodeSettings, Settings
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
@@ -322,7 +322,7 @@ class SimulatedGrid:
         settings = Settings(
             grid=self.grid_settings,
             **self._sections,
-            node=Node(
+            node=NodeSettings(
                 name=name,
                 data=Path("/data"),
                 listen=Address(name, PORT),

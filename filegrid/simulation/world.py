@@ -14,7 +14,7 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from filegrid.chunk.segments import SEGMENT_BYTES
-from filegrid.config.settings import Balance
+from filegrid.config.settings import BalanceSettings
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
@@ -76,7 +76,7 @@ class World:
             disks=scenario.disks,
             log_sizes=kept.choice(LOG_SIZES),
             segment_bytes=kept.choice(SEGMENT_SIZES_BYTES),
-            sections={"balance": Balance(band_percent=2), **scenario.sections},
+            sections={"balance": BalanceSettings(band_percent=2), **scenario.sections},
             replication=scenario.replication,
             min_replicas=scenario.min_replicas,
             trash_seconds=0,

@@ -13,7 +13,7 @@ from typing import Any, TypeAlias
 
 from filegrid.cli import complete
 from filegrid.cli.app import cli
-from filegrid.cli.commands.completion import described
+from filegrid.cli.commands.completion import describe_commands
 from filegrid.cli.reference import reference
 from filegrid.model import Role
 from tests.cli.commands.test_files import CommandCase
@@ -113,7 +113,7 @@ class Reference(CommandCase):
         for command, found in self.shapes().items():
             pieces.append(f"### {command} --json\n\n```\n{drawn(found)}\n```\n")
         text = "\n".join(pieces)
-        commands = json.dumps(described(cli), indent=1) + "\n"
+        commands = json.dumps(describe_commands(cli), indent=1) + "\n"
         for file, wanted in ((DOCUMENT, text), (FOR_SHELLS, commands)):
             if os.environ.get("FILEGRID_WRITE_REFERENCE"):
                 file.write_text(wanted)

@@ -1,4 +1,4 @@
-"""`filegrid backup`, and what is done with one when all heads are lost."""
+"""`filegrid backup` and `filegrid discard-unknown`."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from filegrid.cli.common.output import human_bytes, print_json
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path))
 @as_json
 def backup(file: Path, as_json: bool) -> None:
-    """Save a backup of the grid's metadata in FILE, at any time.
+    """Save a backup of the grid's metadata to FILE.
 
-    The backup can also contain, unencrypted, the data of recently written small files (up to
-    grid.inline_bytes). The data of larger files is never included.
+    The grid stays online. The backup can also contain, unencrypted, the data of recently written
+    small files (up to grid.inline_bytes). The data of larger files is never included.
     """
     with open_grid() as grid:
         made = grid.backup(file)
@@ -26,20 +26,21 @@ def backup(file: Path, as_json: bool) -> None:
         print_json(asdict(made))
         return
     click.echo(
-        f"{made.path}: {made.files} files of {human_bytes(made.bytes)}"
-        f" as of log entry {made.log_index}, {human_bytes(made.size)}"
+        f"{made.path}: backed up the metadata of {counted(made.files, 'file')} "
+        f"({human_bytes(made.bytes)}) as of log entry {made.log_index}; the backup is "
+        f"{human_bytes(made.size)}"
     )
 
 
 @click.command("discard-unknown")
-@click.option("--dry-run", is_flag=True, help="Only say how much it is.")
+@click.option("--dry-run", is_flag=True, help="Only report how many chunks would be deleted.")
 def discard_unknown(dry_run: bool) -> None:
-    """Delete chunks that are kept although no file refers to them.
+    """Delete unreferenced chunks that were kept for safety.
 
-    After a restore or a rebuild the chunk servers keep what this grid's history does not know:
-    it may be all that is left of some file. What was given up during uploads is kept as well,
-    where it is very much at once. Only an operator may give these up.
+    After a restore or a rebuild, chunk servers keep the chunks that the metadata does not know,
+    because they may be the only remains of a file. Chunks of abandoned uploads are also kept if
+    there are very many at once. Requires an operator certificate.
     """
     with open_grid() as grid:
         count = grid.discard_unknown(dry_run=dry_run)
-    click.echo(f"{count} chunks {'would be' if dry_run else 'are'} let go")
+    click.echo(f"{counted(count, 'chunk')} {'would' if dry_run else 'will'} be deleted")

@@ -1,4 +1,4 @@
-"""`filegrid bench`: how fast this grid is, from here."""
+"""`filegrid bench`: measure a grid's performance from this machine."""
 
 from __future__ import annotations
 
@@ -12,20 +12,21 @@ from filegrid.cli.common.output import print_json
 
 @click.command()
 @click.option("--mib", type=click.IntRange(1, 65536), default=256, show_default=True,
-              help="Size of the large file that is put and got.")  # fmt: skip
+              help="Size of the large test file, in MiB.")  # fmt: skip
 @click.option("--reads", type=click.IntRange(0, 1_000_000), default=500, show_default=True,
-              help="Reads of 64 KiB at random places in it.")  # fmt: skip
+              help="Number of random 64 KiB reads of the large file.")  # fmt: skip
 @click.option("--files", type=click.IntRange(0, 1_000_000), default=500, show_default=True,
-              help="Small files, and names, for the operations on many.")  # fmt: skip
+              help="Number of files in the small-file and metadata tests.")  # fmt: skip
 @click.option("--in-flight", type=click.IntRange(1, 1024), default=16, show_default=True,
-              help="Operations on those at a time.")  # fmt: skip
+              help="Number of concurrent operations in those tests.")  # fmt: skip
 @as_json
 def bench(mib: int, reads: int, files: int, in_flight: int, as_json: bool) -> None:
-    """Measure a running grid: throughput, latency percentiles, operations a second.
+    """Measure the throughput and latency of a running grid.
 
-    One large file is written, read, and read at random places; small files are written and read;
-    names are made, looked up, listed, renamed and removed. All of it is in a folder of its own,
-    /.bench-..., which is removed in the end. The file that is put lies in TMPDIR meanwhile.
+    The benchmark writes one large file and reads it sequentially and at random offsets. It then
+    writes and reads small files, and creates, looks up, lists, renames and removes entries. It
+    works in a folder named /.bench-..., which it removes afterwards. The local copy of the large
+    file is kept in TMPDIR.
     """
     from filegrid.client.tools.bench import Amount, Bench
 
@@ -38,11 +39,11 @@ def bench(mib: int, reads: int, files: int, in_flight: int, as_json: bool) -> No
 
 
 def show(name: str, figures: dict[str, Any]) -> None:
-    """One line of one kind of work, once it is measured."""
+    """Print the result of one workload."""
     if "mib_per_second" in figures:
         text = f"{figures['mib_per_second']:10,.0f} MiB/s"
     else:
-        text = f"{figures['per_second']:10,.0f} a second"
+        text = f"{figures['per_second']:10,.0f} ops/s"
     if "latency_seconds" in figures:
         latency = {key: value * 1000 for key, value in figures["latency_seconds"].items()}
         text += (

@@ -1,6 +1,6 @@
-"""`filegrid ca`: the grid's own authority, and the certificates of nodes and users.
+"""`filegrid ca`: manage the grid's certificate authority and the certificates that it issues.
 
-Under the home folder: ``ca/`` is the authority, ``certificates/NAME.pem`` what it issued.
+In the home folder, ``ca/`` holds the authority and ``certificates/NAME.pem`` each certificate.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _Home = click.option(
     "--home",
     required=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="The grid's folder on this machine; the authority is in its ca/.",
+    help="The grid's home folder. The certificate authority is in HOME/ca.",
 )
 
 
@@ -39,18 +39,21 @@ def _days(default: int) -> Callable[[Command], Command]:
 
 @click.group()
 def ca() -> None:
-    """The grid's certificate authority, and the certificates of nodes and users."""
+    """Manage the certificates of nodes and users."""
 
 
 @ca.command()
 @_Home
 @_days(3650)
 def init(home: Path, days: int) -> None:
-    """Create a certificate authority, and with it the id of a new grid."""
+    """Create a certificate authority and a new grid id."""
     from filegrid.net.pki.authority import Authority
 
     authority = Authority.create(authority_folder(home), uuid.uuid4().hex, days)
-    click.echo(f"authority of grid {authority.grid_id}: {authority.certificate_file}")
+    click.echo(
+        f"created the certificate authority of grid {authority.grid_id}: "
+        f"{authority.certificate_file}"
+    )
 
 
 @ca.command()
@@ -60,48 +63,51 @@ def init(home: Path, days: int) -> None:
 @click.option(
     "--out",
     type=click.Path(dir_okay=False, path_type=Path),
-    help="Where certificate and key go, in one file.  [default: HOME/certificates/NAME.pem]",
+    help="The file for the certificate and its private key.  [default: HOME/certificates/NAME.pem]",
 )
 @click.option(
     "--host",
     "hosts",
     multiple=True,
-    help="A name or address by which programs call it, of a gateway; can be repeated.",
+    help="For a gateway, a host name or address that clients use to reach it. Repeatable.",
 )
 @_days(365)
 def issue(
     role: str, name: str, home: Path, out: Path | None, hosts: tuple[str, ...], days: int
 ) -> None:
-    """Issue a certificate for the node or user NAME in the given ROLE."""
+    """Issue a certificate for the node or user NAME."""
     authority = _load(home)
     file = out or certificate_file(home, name)
     if file.exists():
-        advice = f"choose another place with --out, or run: filegrid ca renew {quote(str(file))}"
-        raise AlreadyExists("holds a certificate already", str(file), advice=advice)
+        advice = f"choose another file with --out, or run: filegrid ca renew {quote(str(file))}"
+        raise AlreadyExists("a certificate already exists", str(file), advice=advice)
     authority.issue(Role(role), name, days=days, hosts=hosts).write(file)
-    click.echo(f"{role} {name}: {file} (its holder needs {authority.certificate_file} as well)")
+    click.echo(f"{role} {name}: {file} (its holder also needs {authority.certificate_file})")
 
 
 @ca.command()
 @click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(path_type=Path))
 @click.option(
-    "--all", "everything", is_flag=True, help="All in HOME/certificates that were not revoked."
+    "--all",
+    "everything",
+    is_flag=True,
+    help="Renew all unrevoked certificates in HOME/certificates.",
 )
 @_Home
 @_days(365)
 def renew(files: tuple[Path, ...], everything: bool, home: Path, days: int) -> None:
-    """Replace certificates with new ones, with new keys, for the same holders.
+    """Replace certificates with new ones that have new keys.
 
-    Running services and clients take them up within a second, for their next connections.
+    Running services and clients load them within a second and use them for new connections.
     """
     if everything == bool(files):
-        raise click.UsageError("name the files to renew, or say --all")
+        raise click.UsageError("give either the files to renew or --all")
     authority = _load(home)
     if everything:
         files = tuple(sorted((home / "certificates").glob("*.pem")))
     for file in files:
         if everything and authority.has_revoked(file):
-            note(f"{file}: was revoked, and is not renewed")
+            note(f"{file}: not renewed because it was revoked")
             continue
         identity = authority.renew(file, days=days)
         click.echo(f"{identity}: {file}")
@@ -109,9 +115,9 @@ def renew(files: tuple[Path, ...], everything: bool, home: Path, days: int) -> N
 
 @ca.command(name="list")
 @_Home
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def list_issued(home: Path, as_json: bool) -> None:
-    """List the newest certificate of every node and user, and when it expires."""
+    """List each holder's newest certificate and its expiry date."""
     authority = _load(home)
     lines = authority.listing()
     if as_json:
@@ -139,4 +145,4 @@ def _to_json(line: Issued) -> dict[str, str]:
     }
 
 
-ca.add_command(with_shared_options(revoke))  # it alone needs the grid
+ca.add_command(with_shared_options(revoke))  # the only subcommand that contacts the grid

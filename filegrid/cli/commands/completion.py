@@ -1,4 +1,4 @@
-"""`filegrid completion`: what shells need to complete commands, options and paths in the grid."""
+"""`filegrid completion`: print shell completion scripts."""
 
 from __future__ import annotations
 
@@ -61,28 +61,30 @@ _SHELLS = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 @click.command()
 @click.argument("shell", type=click.Choice([*_SHELLS]))
 def completion(shell: str) -> None:
-    """Print what SHELL needs to complete commands, options and paths in the grid.
+    """Print a tab completion script for bash, zsh or fish.
+
+    The script completes commands, options and grid paths. Install it with one of:
 
     \b
     filegrid completion bash > ~/.local/share/bash-completion/completions/filegrid
     filegrid completion zsh > ~/.zfunc/_filegrid    # with fpath+=~/.zfunc before compinit
     filegrid completion fish > ~/.config/fish/completions/filegrid.fish
     """
-    flags = "-IS" if sys.version_info >= (3, 11) else "-I"  # which has no tomllib of its own
+    flags = "-IS" if sys.version_info >= (3, 11) else "-I"  # 3.10 needs tomli from site-packages
     file = one_file()
     script = [file, "complete"] if file else [sys.executable, flags, complete.__file__]
     command = shlex.join(script)
     if shell == "fish":
-        command = command.replace("\\", "\\\\")  # an escape even within single quotes
+        command = command.replace("\\", "\\\\")  # fish treats it as an escape inside single quotes
     click.echo(_SHELLS[shell].replace("%s", command), nl=False)
 
 
-def described(cli: click.Group) -> dict[str, Any]:
-    """All commands, as :mod:`filegrid.cli.complete` reads them."""
-    return dict(_described("", cli))
+def describe_commands(cli: click.Group) -> dict[str, Any]:
+    """Describe all commands in the form that :mod:`filegrid.cli.complete` reads."""
+    return dict(_describe("", cli))
 
 
-def _described(names: str, command: click.Command) -> Iterator[tuple[str, Any]]:
+def _describe(names: str, command: click.Command) -> Iterator[tuple[str, Any]]:
     ctx = click.Context(command, help_option_names=["-h", "--help"])
     below = command.list_commands(ctx) if isinstance(command, click.Group) else []
     params = command.get_params(ctx)
@@ -106,11 +108,11 @@ def _described(names: str, command: click.Command) -> Iterator[tuple[str, Any]]:
     for name in below:
         child = command.get_command(ctx, name) if isinstance(command, click.Group) else None
         if child is not None:
-            yield from _described(f"{names} {name}".strip(), child)
+            yield from _describe(f"{names} {name}".strip(), child)
 
 
 def _kind(param: click.Parameter) -> str:
-    """What it takes: nothing, one of some words, a path in the grid or here, or any text."""
+    """Return the kind of value that a parameter takes: none, a choice, a path or free text."""
     if isinstance(param, click.Option) and (param.is_flag or param.count):
         return ""
     if isinstance(param.type, click.Choice):

@@ -1,4 +1,4 @@
-"""`filegrid config`: settings to begin with."""
+"""`filegrid config`: print sample configuration files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from filegrid.config.schema import Toml, literal
 from filegrid.deploy.executables import twistd
 
 _TWISTD = "/opt/filegrid/bin/twistd"
-"""Where the sample of a unit believes it to be."""
+"""The path of twistd in the sample systemd unit."""
 
 _SAMPLES = {
     Path(one.name).stem: one
@@ -29,17 +29,18 @@ _KEY = re.compile(r"(\w+) = ")
 @click.command()
 @click.argument("what", type=click.Choice([*_SAMPLES]))
 def config(what: str) -> None:
-    """Print a commented sample configuration of a service.
+    """Print a sample configuration file for a service.
 
-    They have every setting with its default. 'systemd' is a unit that keeps a service running.
+    Each sample lists every setting with its default and a comment. 'systemd' prints a unit file
+    that keeps a service running.
     """
     click.echo(_read(what), nl=False)
 
 
-def filled(role: str, values: Mapping[str, Toml]) -> str:
-    """The sample settings of a service with these values, by ``section.key``, in their places."""
+def fill_sample(role: str, values: Mapping[str, Toml]) -> str:
+    """Return a role's sample configuration with `values`, keyed by ``section.key``, filled in."""
     lines, section = [], ""
-    _, _, text = _read(role).partition("\n\n")  # how to begin
+    _, _, text = _read(role).partition("\n\n")  # skip the introductory comment
     for line in text.splitlines():
         if found := _SECTION.fullmatch(line):
             section = found[1]
@@ -50,7 +51,7 @@ def filled(role: str, values: Mapping[str, Toml]) -> str:
 
 
 def unit(config: Path, user: str) -> str:
-    """A systemd unit for the service with these settings, in a folder of its own."""
+    """Return a systemd unit for the service that `config` configures, running in that folder."""
     folder = str(config.parent).replace("%", "%%")
     if not folder.isprintable() or folder.endswith((" ", "\\")):
         folder = "/"  # WorkingDirectory= has no quoting, and a service does not depend on it

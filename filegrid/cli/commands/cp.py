@@ -1,4 +1,4 @@
-"""`filegrid cp`."""
+"""`filegrid cp`: copy files within the grid."""
 
 from __future__ import annotations
 
@@ -15,16 +15,18 @@ from filegrid.model import split_path
 @click.command()
 @click.argument("sources", metavar="SOURCE...", nargs=-1, required=True, callback=grid_paths)
 @click.argument("target", callback=grid_paths)
-@click.option("-r", "recursive", is_flag=True, help="Folders with all that is in them.")
-@click.option("--force", is_flag=True, help="Replace files that exist.")
+@click.option("-r", "recursive", is_flag=True, help="Copy folders recursively.")
+@click.option("--force", is_flag=True, help="Overwrite existing files.")
 def cp(sources: tuple[str, ...], target: str, recursive: bool, force: bool) -> None:
-    """Copy the file SOURCE to TARGET, or into TARGET if that is a folder; or several files into the
-    folder TARGET.
+    """Copy files and folders within the grid.
 
-    Copies share what they hold, so that no byte is moved, and a large file takes no longer than a
-    small one. Permissions, times and metadata go along. What a
-    link leads to is copied; links in folders stay links. Where a file fails, the others go on; the
-    exit code is that of the first failure.
+    Copies SOURCE to TARGET, or into TARGET if it is a folder. With several sources, TARGET must be
+    a folder.
+
+    A copy shares its chunks with the original, so no data is transferred and a large file takes no
+    longer than a small one. Permissions, times and metadata are preserved. A symbolic link given as
+    SOURCE is followed; links inside folders are copied as links. If a file fails, the rest are
+    still copied, and the exit code is that of the first failure.
     """
     from filegrid.client.tree import copy_folder
 
@@ -32,7 +34,7 @@ def cp(sources: tuple[str, ...], target: str, recursive: bool, force: bool) -> N
         reject_same_names(sources)
     with open_grid() as grid, progress(target) as report:
         if len(sources) > 1 and not grid.stat(target).is_folder:
-            raise NotAFolder("several files are copied into a folder", target)
+            raise NotAFolder("the target must be a folder when copying several files", target)
         for source in sources:
             try:
                 names = split_path(source)
@@ -44,5 +46,5 @@ def cp(sources: tuple[str, ...], target: str, recursive: bool, force: bool) -> N
                     grid.copy(source, goal, overwrite=force)
             except GridError as error:
                 if isinstance(error, IsAFolder) and error.subject == source:
-                    error.advice = "copy it with -r"
+                    error.advice = "use -r to copy folders"
                 report.failed(error)

@@ -1,4 +1,4 @@
-"""`filegrid demo`: what the grid is for, shown on this machine in under a minute."""
+"""`filegrid demo`: demonstrate fault tolerance on this machine in under a minute."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _MIB = 1024 * 1024
 _BIG_BYTES = 64 * _MIB
 _SMALL_FILES = 40
 _MAX_SMALL_BYTES = 64 * 1024
-_PATIENCE_SECONDS = 30.0
+_TIMEOUT_SECONDS = 30.0
 
 _SETTINGS = {
     "grid.chunk_bytes": str(8 * _MIB),
@@ -40,23 +40,24 @@ _SETTINGS = {
     "chunk.dead_seconds": "2",
     "repair.mib_per_second": "0",
 }
-"""A real grid waits longer before it gives a server up; a spectator does not."""
+"""Short timeouts, so that the demo does not keep the viewer waiting."""
 
 _VICTIM = "chunk-2"
 
 
 @click.command()
 def demo() -> None:
-    """Show a grid losing a chunk server and its head while files go in and out.
+    """Watch a temporary grid survive server failures.
 
-    All happens in a temporary folder, which is gone afterwards.
+    The demo starts a grid on this machine, and kills a chunk server and the leader while files are
+    being transferred. It runs in a temporary folder, which it removes afterwards.
     """
     from rich.console import Console
 
     from filegrid.deploy.local_grid import LocalGrid
 
     console = Console(highlight=False)
-    # Ended politely (by `timeout`, for one), the demo cleans up as it does after Ctrl-C.
+    # Clean up after SIGTERM (from `timeout`, for example) as after Ctrl-C.
     before = signal.signal(signal.SIGTERM, signal.default_int_handler)
     folder = Path(tempfile.mkdtemp(prefix="filegrid-demo-"))
     grid = LocalGrid(folder / "grid")
@@ -67,11 +68,13 @@ def demo() -> None:
         _clean_up(grid, folder)
         signal.signal(signal.SIGTERM, before)
     seconds = time.monotonic() - began_at
-    console.print(f"[bold green]Done[/] in {seconds:.0f} seconds; nothing was left behind.")
+    console.print(
+        f"[bold green]Done[/] in {seconds:.0f} seconds. The temporary grid has been removed."
+    )
 
 
 def _clean_up(grid: LocalGrid, folder: Path) -> None:
-    """Stop everything and remove the folder, whatever happened; a second Ctrl-C has to wait."""
+    """Stop all nodes and remove the folder. A second Ctrl-C is ignored until this is done."""
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         if grid.exists:
@@ -87,7 +90,7 @@ def _clean_up(grid: LocalGrid, folder: Path) -> None:
 
 
 class _Demo:
-    """The show, one act after the other."""
+    """The steps of the demo."""
 
     def __init__(self, console: Console, grid: LocalGrid, folder: Path) -> None:
         self._console = console
@@ -97,10 +100,10 @@ class _Demo:
     def run(self) -> None:
         self._local.mkdir()
         self._start()
-        with connect(self._grid.grid_file, _PATIENCE_SECONDS) as client:
+        with connect(self._grid.grid_file, _TIMEOUT_SECONDS) as client:
             big, small = self._make_files()
-            with self._step(f"Upload {human_bytes(_BIG_BYTES)}, and {_VICTIM} is killed meanwhile"):
-                self._meanwhile(
+            with self._step(f"Upload {human_bytes(_BIG_BYTES)} and kill {_VICTIM} midway"):
+                self._interrupt(
                     lambda: client.put(str(big), "/big.bin"), lambda: self._grid.kill(_VICTIM)
                 )
             with self._step(f"Upload {len(small)} small files"):
@@ -134,31 +137,31 @@ class _Demo:
         copy = self._local / "copy"
         copy.mkdir()
         leader = self._leader(client)
-        with self._step(f"Download, and {leader}, which leads, is killed meanwhile") as say:
-            self._meanwhile(
+        with self._step(f"Download the files and kill the leader, {leader}, midway") as say:
+            self._interrupt(
                 lambda: client.get("/big.bin", str(copy / big.name)),
                 lambda: self._grid.kill(leader),
             )
             for file in small:
                 client.get(f"/small/{file.name}", str(copy / file.name))
-            say(f"{self._leader(client, other_than=leader)} was elected and leads now")
+            say(f"{self._leader(client, other_than=leader)} was elected as the new leader")
         with self._step(f"Compare all {len(small) + 1} files byte for byte"):
             for file in (big, *small):
                 if not cmp(file, copy / file.name, shallow=False):
-                    raise IntegrityError("came back different", file.name)
+                    raise IntegrityError("the downloaded file differs from the original", file.name)
 
     def _leader(self, client: Any, other_than: str | None = None) -> str:
-        """Wait until a head leads, and return its name. The status names none in an election."""
-        deadline_at = time.monotonic() + _PATIENCE_SECONDS
+        """Wait for a leader and return its name. During an election, the status names none."""
+        deadline_at = time.monotonic() + _TIMEOUT_SECONDS
         while (leader := client.status()["leader"]) in (None, other_than):
             if time.monotonic() > deadline_at:
-                raise DeadlineExceeded(f"no head was elected within {_PATIENCE_SECONDS:g} seconds")
+                raise DeadlineExceeded(f"no head was elected within {_TIMEOUT_SECONDS:g} seconds")
             time.sleep(0.1)
         return str(leader)
 
     def _heal(self, client: Any) -> None:
-        with self._step(f"Heal: what {_VICTIM} held is made anew on the others") as say:
-            deadline_at = time.monotonic() + _PATIENCE_SECONDS
+        with self._step(f"Heal: re-replicate the chunks that {_VICTIM} held") as say:
+            deadline_at = time.monotonic() + _TIMEOUT_SECONDS
             while True:
                 status = client.status()
                 chunks = status["chunks"]
@@ -167,18 +170,19 @@ class _Demo:
                     for server in status["chunk_servers"]
                 )
                 short = chunks["under_replicated"] + chunks["missing"]
-                # Before the server is given up, its replicas still count.
+                # The server's replicas still count until it is declared dead.
                 if dead and short == 0 and chunks["healthy"] == chunks["total"] > 0:
-                    say(f"{chunks['total']} chunks, all with 3 good replicas again")
+                    say(f"all {chunks['total']} chunks have 3 good replicas again")
                     return
                 if time.monotonic() > deadline_at:
                     raise DeadlineExceeded(
-                        f"not healed after {_PATIENCE_SECONDS:g} seconds: {short} chunks are short"
+                        f"{short} chunks still have too few replicas after {_TIMEOUT_SECONDS:g} "
+                        "seconds"
                     )
                 time.sleep(0.1)
 
-    def _meanwhile(self, transfer: Callable[[], object], disaster: Callable[[], object]) -> None:
-        """Let `disaster` strike once `transfer` is on its way; raise what the transfer raises."""
+    def _interrupt(self, transfer: Callable[[], object], fault: Callable[[], object]) -> None:
+        """Call `fault` while `transfer` runs in a thread, and raise any error of the transfer."""
         done: Future[object] = Future()
 
         def work() -> None:
@@ -189,12 +193,12 @@ class _Demo:
 
         threading.Thread(target=work, daemon=True).start()
         time.sleep(0.1)
-        disaster()
+        fault()
         done.result()
 
     @contextlib.contextmanager
     def _step(self, text: str) -> Iterator[Callable[[str], None]]:
-        """Say what is done, and how long it took; the value takes a word on how it went."""
+        """Show a step and its duration. Yield a function that adds a line of detail."""
         began_at = time.monotonic()
         words: list[str] = []
         with self._console.status(text):

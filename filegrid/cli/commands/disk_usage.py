@@ -1,4 +1,4 @@
-"""`filegrid df` and `filegrid du`: what takes the room."""
+"""`filegrid df` and `filegrid du`: report space usage."""
 
 from __future__ import annotations
 
@@ -18,13 +18,15 @@ _BYTES = ("capacity_bytes", "chunk_bytes", "other_bytes", "free_bytes")
 
 
 @click.command()
-@click.option("-h", is_flag=True, expose_value=False, help="As it is anyway: sizes like 1.5 MB.")
+@click.option(
+    "-h", is_flag=True, expose_value=False, help="Ignored; sizes are always human-readable."
+)
 @as_json
 def df(as_json: bool) -> None:
-    """Show how much space the grid uses, for what, and how much is free.
+    """Show the grid's used and free space.
 
-    Files, what is in the trash and what was removed are counted once; the chunk servers hold as
-    many replicas of it as the files want.
+    The first table counts files, trash and removed data once. The second shows the space that all
+    their replicas take on each chunk server.
     """
     from filegrid.client.tools.disk_usage import space
 
@@ -37,9 +39,13 @@ def df(as_json: bool) -> None:
     backups = found["backups"]
     rows = [
         ("files", human_bytes(files["bytes"]), f"{files['files']} files"),
-        ("trash", human_bytes(trash["bytes"]), f"{trash['files']} files: 'filegrid trash ls'"),
+        (
+            "trash",
+            human_bytes(trash["bytes"]),
+            f"{counted(trash['files'], 'file')}; see 'filegrid trash ls'",
+        ),
         ("removed", human_bytes(removed["bytes"]), removed_line(removed)),
-        ("backups", human_bytes(backups["last_bytes"]), f"the last of {backups['kept']}"),
+        ("backups", human_bytes(backups["last_bytes"]), f"the latest of {backups['kept']}"),
     ]
     table(("in the grid", "size", ""), rows)
     click.echo()
@@ -51,14 +57,14 @@ def df(as_json: bool) -> None:
 
 
 def removed_line(removed: dict[str, Any]) -> str:
-    """When the room of what was removed for good is free."""
+    """Describe when the space of permanently removed files will be freed."""
     if not removed["chunks"]:
         return ""
     first, last = removed["first_seconds"], removed["last_seconds"]
     if not last:
-        return "free soon"
+        return "will be freed soon"
     minutes = dict.fromkeys(f"{seconds / 60:.0f}" for seconds in (first, last))
-    return f"free in {' to '.join(minutes)} min: it may be open somewhere yet"
+    return f"will be freed in {' to '.join(minutes)} min; clients may still have it open"
 
 
 @click.command()
@@ -69,14 +75,14 @@ def removed_line(removed: dict[str, Any]) -> str:
     "depth",
     type=click.IntRange(min=0),
     default=0,
-    help="Also of what is in it, so many levels deep.",
+    help="Also show the entries up to this many levels below PATH.",
 )
 @human
 @as_json
 def du(path: str, depth: int, human: bool, as_json: bool) -> None:
-    """Count the bytes and files in a folder and all folders below it. PATH is / by default.
+    """Show the total size and file count of a folder.
 
-    What is in the trash is not in any folder: see 'filegrid df'.
+    PATH defaults to /. Files in the trash are not counted; see 'filegrid df'.
     """
     from filegrid.client.transfer_report import usage
 

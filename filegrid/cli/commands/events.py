@@ -1,4 +1,4 @@
-"""`filegrid events` and `filegrid watch`: what came to pass, and what is being changed."""
+"""`filegrid events` and `filegrid watch`: the event log, the audit log and live changes."""
 
 from __future__ import annotations
 
@@ -17,23 +17,25 @@ if TYPE_CHECKING:
     from filegrid.client.blocking import Grid
     from filegrid.client.watch import Change
 
-ANYBODY = "*"
+ALL_USERS = "*"
 
 
 @click.command()
 @click.option(
     "--who",
     metavar="NAME",
-    help="What this certificate or key changed; * is anybody.",
+    help="Show the changes made by this certificate or key; * means all users.",
 )
-@click.option("--path", callback=grid_paths, help="What was changed at or below this path.")
+@click.option("--path", callback=grid_paths, help="Show the changes at or below this path.")
 @as_json
 def events(who: str | None, path: str | None, as_json: bool) -> None:
-    """List the grid's events, oldest first.
+    """Show the event log or the audit log.
 
-    Servers that joined, died and returned, repairs, damage that was found and healed, elections and
-    verdicts. With --who or --path instead: who changed what, from where and when, as far as the
-    grid keeps it; the last 100,000 changes.
+    The event log lists, oldest first, servers that joined, died or returned, repairs, corruption
+    that was found and fixed, elections, and the health nodes' verdicts.
+
+    With --who or --path, the command shows the audit log instead: who changed what, when, and from
+    which host. The grid keeps the last 100,000 changes.
     """
     with open_grid() as grid:
         if who is not None or path is not None:
@@ -50,11 +52,14 @@ def list_events(grid: Grid, as_json: bool) -> None:
         for event in found["events"]:
             click.echo(event_line(event))
     if found["incomplete"]:
-        note("warning: not every health node can be reached, and they keep the events")
+        note(
+            "warning: events may be missing because some health nodes, which store them, are "
+            "unreachable"
+        )
 
 
 def list_changes(grid: Grid, who: str | None, path: str | None, as_json: bool) -> None:
-    changes = grid.history(path or "", "" if who in (None, ANYBODY) else who)
+    changes = grid.history(path or "", "" if who in (None, ALL_USERS) else who)
     if as_json:
         print_json({"changes": [change._asdict() for change in changes]})
     else:
@@ -68,13 +73,14 @@ def list_changes(grid: Grid, who: str | None, path: str | None, as_json: bool) -
     "--since",
     type=click.IntRange(min=0),
     metavar="NUMBER",
-    help="Begin after the change with this number, not with the next one.",
+    help="Start after the change with this number instead of with the next new change.",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print each as one line of JSON.")
+@click.option("--json", "as_json", is_flag=True, help="Print each change as one line of JSON.")
 def watch(path: str, since: int | None, as_json: bool) -> None:
-    """Print what is changed at or below a path, as it happens, until Ctrl-C. PATH is / by default.
+    """Print changes under a path as they happen.
 
-    A folder that is moved, removed or restored is one change, whatever lies in it.
+    Runs until Ctrl-C. PATH defaults to /. Moving, removing or restoring a folder is reported as one
+    change, regardless of its contents.
     """
     with open_grid() as grid:
         for change in grid.watch(path, since):
@@ -85,11 +91,11 @@ def watch(path: str, since: int | None, as_json: bool) -> None:
 def change_line(change: Change) -> str:
     who = change.who or "the grid"
     asker = f"{who} at {change.host}" if change.host else who
-    return f"{local_time(change.at)}  {shown(f'{asker}: {told(change)}')}"
+    return f"{local_time(change.at)}  {shown(f'{asker}: {describe_change(change)}')}"
 
 
-def told(change: Change) -> str:
-    """What was done, in words."""
+def describe_change(change: Change) -> str:
+    """Describe a change in words."""
     path = f"{change.path}/" if change.is_folder and change.path != "/" else change.path
     words = {
         "appended": "appended to",

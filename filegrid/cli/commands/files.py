@@ -1,4 +1,4 @@
-"""`filegrid mkdir, mv, rm, cat, digest`."""
+"""`filegrid mkdir`, `mv`, `rm`, `cat` and `digest`."""
 
 from __future__ import annotations
 
@@ -23,10 +23,12 @@ from filegrid.model import split_path
 
 @click.command()
 @click.argument("paths", metavar="PATH...", nargs=-1, required=True, callback=grid_paths)
-@click.option("-p", "parents", is_flag=True, help="Make missing parents; no error if it exists.")
+@click.option(
+    "-p", "parents", is_flag=True, help="Create missing parents; no error if the folder exists."
+)
 def mkdir(paths: tuple[str, ...], parents: bool) -> None:
     """Create folders."""
-    missing = NoSuchPath, "with -p it is made as well"
+    missing = NoSuchPath, "use -p to create missing parents"
     with open_grid() as grid:
         each(paths, lambda path: grid.mkdir(path, parents=parents), missing)
 
@@ -34,18 +36,18 @@ def mkdir(paths: tuple[str, ...], parents: bool) -> None:
 @click.command()
 @click.argument("sources", metavar="SOURCE...", nargs=-1, required=True, callback=grid_paths)
 @click.argument("target", callback=grid_paths)
-@click.option("--force", is_flag=True, help="Replace files of the same name.")
+@click.option("--force", is_flag=True, help="Overwrite existing files.")
 def mv(sources: tuple[str, ...], target: str, force: bool) -> None:
-    """Rename SOURCE to TARGET, or move it into TARGET if that is a folder; or several into the
-    folder TARGET.
+    """Move or rename files and folders.
 
-    Each is one step, however much a folder holds.
+    Renames SOURCE to TARGET, or moves it into TARGET if that is a folder. With several sources,
+    TARGET must be a folder. Each move is atomic, regardless of the size of a folder.
     """
     if force:
         reject_same_names(sources)
     with open_grid() as grid:
         if len(sources) > 1 and not grid.stat(target).is_folder:
-            raise NotAFolder("several are moved into a folder", target)
+            raise NotAFolder("the target must be a folder when moving several paths", target)
 
         def move(source: str) -> None:
             names = split_path(source)
@@ -57,26 +59,32 @@ def mv(sources: tuple[str, ...], target: str, force: bool) -> None:
 
 @click.command()
 @click.argument("paths", metavar="PATH...", nargs=-1, required=True, callback=grid_paths)
-@click.option("-r", "recursive", is_flag=True, help="Remove folders with all that is in them.")
+@click.option("-r", "recursive", is_flag=True, help="Remove folders and their contents.")
 @click.option(
     "--now",
     is_flag=True,
-    help="For good, not into the trash. Its room is free once nobody can be reading it any more:"
-    " see 'filegrid df'.",
+    help="Delete permanently instead of moving to the trash. The space is freed after a grace "
+    "period for readers; see 'filegrid df'.",
 )
 def rm(paths: tuple[str, ...], recursive: bool, now: bool) -> None:
-    """Remove files and folders; they stay in the trash for a while."""
-    full = FolderNotEmpty, "remove it with all that is in it: -r"
+    """Move files and folders to the trash.
+
+    They can be restored with 'filegrid trash restore' until they expire.
+    """
+    full = FolderNotEmpty, "use -r to remove it with its contents"
     with open_grid() as grid:
         each(paths, lambda path: grid.remove(path, recursive=recursive, now=now), full)
 
 
 @click.command()
 @click.argument("path", callback=grid_paths)
-@click.option("--offset", type=click.IntRange(min=0), default=0, help="Begin at this byte.")
-@click.option("--length", type=click.IntRange(min=0), help="Print this many bytes at most.")
+@click.option("--offset", type=click.IntRange(min=0), default=0, help="Start at this byte offset.")
+@click.option("--length", type=click.IntRange(min=0), help="Print at most this many bytes.")
 def cat(path: str, offset: int, length: int | None) -> None:
-    """Print the bytes of a file; each was verified before it is printed."""
+    """Write a file to standard output.
+
+    All data is verified against its digest before it is written.
+    """
     with open_grid() as grid:
         for piece in grid.stream(path, offset, length):
             sys.stdout.buffer.write(piece)
@@ -88,14 +96,15 @@ def cat(path: str, offset: int, length: int | None) -> None:
 @click.option(
     "--chunk-bytes",
     type=click.IntRange(min=1),
-    help="Length of the grid's chunks.  [default: as the configuration says, or 64 MiB]",
+    help="The grid's chunk size.  [default: from the configuration, or 64 MiB]",
 )
 @as_json
 @click.pass_obj
 def digest(invocation: Invocation, local: Path, chunk_bytes: int | None, as_json: bool) -> None:
-    """Print the digest that `stat` would show for this local file, or for - standard input.
+    """Compute the grid digest of a local file.
 
-    No grid is asked.
+    The result is the digest that 'filegrid stat' would show after an upload. Use - for standard
+    input. The grid is not contacted.
     """
     from filegrid.client.local.streams import local_errors
     from filegrid.hashing import file_digest
@@ -116,7 +125,7 @@ def digest(invocation: Invocation, local: Path, chunk_bytes: int | None, as_json
 
 
 def configured_chunk_bytes(invocation: Invocation) -> int:
-    """The grid's, where a configuration is found."""
+    """Return the configured chunk size, or the default if there is no configuration."""
     from filegrid.config.client import load_client
     from filegrid.model import DEFAULT_CHUNK_BYTES
 

@@ -1,4 +1,4 @@
-"""`filegrid find`."""
+"""`filegrid find`: search for files by name, type, size and time."""
 
 from __future__ import annotations
 
@@ -29,12 +29,14 @@ KINDS = {"f": "file", "d": "folder", "l": "link"}
 def size_test(
     ctx: click.Context, param: click.Parameter, value: str | None
 ) -> Callable[[int], bool] | None:
-    """`+10M` is more than 10 MiB, `-10M` less, `10M` just that."""
+    """Parse a size test: `+10M` is more than 10 MiB, `-10M` is less, and `10M` is exactly that."""
     if value is None:
         return None
     found = _SIZE.fullmatch(value)
     if found is None:
-        raise click.BadParameter(f"'{value}' is no size; write +10M, -4k or 0", ctx, param)
+        raise click.BadParameter(
+            f"'{value}' is not a size; use a form such as +10M, -4k or 0", ctx, param
+        )
     sign, number, unit = found.groups()
     wanted = int(number) * _UNITS[unit]
     if sign == "+":
@@ -42,8 +44,8 @@ def size_test(
     return (lambda size: size < wanted) if sign else (lambda size: size == wanted)
 
 
-def moment(ctx: click.Context, param: click.Parameter, value: str | None) -> float | None:
-    """Seconds since 1970, of a date, or of so long ago."""
+def parse_time(ctx: click.Context, param: click.Parameter, value: str | None) -> float | None:
+    """Parse a date, or a duration before now, into seconds since 1970."""
     if value is None:
         return None
     try:
@@ -53,22 +55,33 @@ def moment(ctx: click.Context, param: click.Parameter, value: str | None) -> flo
     try:
         return time.time() - duration(ctx, param, value)
     except click.BadParameter:
-        message = f"'{value}' is no time; write 2026-12-24, '2026-12-24 18:00', 12h or 7d"
+        message = (
+            f"'{value}' is not a time; use a form such as 2026-12-24, '2026-12-24 18:00', 12h or 7d"
+        )
         raise click.BadParameter(message, ctx, param) from None
 
 
 @click.command()
 @click.argument("path", callback=grid_paths, default="/")
-@click.option("--name", metavar="GLOB", help="Called so: '*.jpg'.")
-@click.option("--type", "kind", type=click.Choice([*KINDS]), help="A file, folder or link.")
+@click.option("--name", metavar="GLOB", help="Match the name against a pattern, such as '*.jpg'.")
+@click.option(
+    "--type", "kind", type=click.Choice([*KINDS]), help="Match files (f), folders (d) or links (l)."
+)
 @click.option(
     "--size",
     metavar="[+-]N[kMGT]",
     callback=size_test,
-    help="A file of more than (+), less than (-) or just so many bytes, KiB, MiB, GiB, TiB.",
+    help="Match files larger than (+), smaller than (-) or exactly N bytes, KiB, MiB, GiB or TiB.",
 )
-@click.option("--newer", metavar="TIME", callback=moment, help="Changed since a date, or in 7d.")
-@click.option("--older", metavar="TIME", callback=moment, help="Not changed since then.")
+@click.option(
+    "--newer",
+    metavar="TIME",
+    callback=parse_time,
+    help="Match entries modified after TIME: a date, or an age such as 7d.",
+)
+@click.option(
+    "--older", metavar="TIME", callback=parse_time, help="Match entries not modified after TIME."
+)
 @click.option("-0", "null", is_flag=True, help="End each path with a NUL, for xargs -0.")
 @as_json
 def find(
@@ -81,9 +94,10 @@ def find(
     null: bool,
     as_json: bool,
 ) -> None:
-    """Print the paths of all that is at PATH and below, and is as the options say.
+    """Search for files by name, type, size or time.
 
-    The time is that of the file where it came from, if that is known, or else when it came.
+    Prints every path at or below PATH that matches all the options. Times are the original
+    modification times if they are known, and otherwise the upload times.
     """
     if null and as_json:
         raise click.UsageError("-0 and --json cannot be used together")
@@ -99,7 +113,7 @@ def find(
         )
 
     with open_grid() as grid:
-        found = filter(matches, beneath(grid, path))
+        found = filter(matches, walk_from(grid, path))
         if as_json:
             print_json([entry.document() for entry in found])
             return
@@ -111,7 +125,7 @@ def find(
         sys.stdout.buffer.flush()
 
 
-def beneath(grid: Grid, path: str) -> Iterator[Stat]:
+def walk_from(grid: Grid, path: str) -> Iterator[Stat]:
     top = grid.stat(path)
     yield top
     if top.is_folder:

@@ -1,4 +1,4 @@
-"""`filegrid whatif` and `filegrid explain`: what the grid would survive, and why."""
+"""`filegrid whatif` and `filegrid explain`: show which failures the grid would survive."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from filegrid.cli.common.connection import as_json, grid_paths, open_grid
 from filegrid.cli.common.output import counted, human_bytes, note, print_json, shown
 
 MAX_SHOWN = 20
-"""Paths of a kind on a terminal; --json has all."""
+"""The maximum number of paths printed per category. --json lists all."""
 
 
-def targets_of(ctx: click.Context, param: click.Parameter, value: Sequence[str]) -> list[str]:
-    """Of an argument or option that names servers and racks, with commas between them or not."""
+def split_targets(ctx: click.Context, param: click.Parameter, value: Sequence[str]) -> list[str]:
+    """Split comma-separated server and rack names into a flat list."""
     return [name.strip() for text in value for name in text.split(",") if name.strip()]
 
 
@@ -27,15 +27,15 @@ def targets_of(ctx: click.Context, param: click.Parameter, value: Sequence[str])
     metavar="NODE|rack:RACK[,...]",
     multiple=True,
     required=True,
-    callback=targets_of,
-    help="Chunk servers and racks; with commas between them, or given again.",
+    callback=split_targets,
+    help="The chunk servers and racks to assume down, separated by commas. Repeatable.",
 )
 @as_json
 def whatif(down: list[str], as_json: bool) -> None:
-    """Show what would happen if chunk servers or racks were down; nothing is changed.
+    """Predict the effect of losing servers or racks.
 
-    Which files could not be read, which would hang on one replica, which could not be written, and
-    how long it would take to make everything whole again.
+    Lists the files that would be unreadable, down to one replica or unwritable, and estimates how
+    long repair would take. Nothing is changed.
     """
     with open_grid() as grid:
         found = grid.what_if(*down)
@@ -43,24 +43,27 @@ def whatif(down: list[str], as_json: bool) -> None:
         print_json(found)
         return
     click.echo(
-        f"Without {', '.join(found['down'])}: of {found['chunks']} chunks"
-        f" {found['unreadable_chunks']} could not be read, {found['one_replica_chunks']} would be"
-        f" on one replica, {found['under_replicated_chunks']} would have too few."
+        f"Without {', '.join(found['down'])}, {found['unreadable_chunks']} of "
+        f"{counted(found['chunks'], 'chunk')} would be unreadable, "
+        f"{found['one_replica_chunks']} would have one replica left, and "
+        f"{found['under_replicated_chunks']} would be under-replicated."
     )
     for key, text in (
-        ("unreadable", "could not be read"),
-        ("one_replica", "would be on one replica"),
-        ("unwritable", "could not be written"),
+        ("unreadable", "would be unreadable"),
+        ("one_replica", "would have one replica left"),
+        ("unwritable", "would be unwritable"),
     ):
         for path in found[key][:MAX_SHOWN]:
             click.echo(f"  {shown(path) if path else '(in the trash)'} {text}")
         if len(found[key]) > MAX_SHOWN:
             click.echo(f"  and {len(found[key]) - MAX_SHOWN} more {text}")
     if not found["writable"]:
-        click.echo(f"{found['servers_left']} servers would be left: no new files could be written.")
+        click.echo(
+            f"With {counted(found['servers_left'], 'server')} left, no new files could be written."
+        )
     click.echo(repair_line(found["repair"]))
     if found["incomplete"]:
-        note("warning: some chunk servers have not told yet what they hold")
+        note("warning: some chunk servers have not reported their chunks yet")
 
 
 def repair_line(repair: dict[str, Any]) -> str:
@@ -68,19 +71,22 @@ def repair_line(repair: dict[str, Any]) -> str:
         return "Nothing would have to be copied."
     size = human_bytes(repair["bytes"])
     if not repair["fits"]:
-        return f"{size} would have to be copied, and the servers that are left lack the room."
-    took = "a time that nobody knows, as repair.mib_per_second is without limit"
+        return f"Repair would have to copy {size}, but the remaining servers lack the free space."
+    took = "an unknown time, because repair.mib_per_second is unlimited"
     if repair["seconds"] is not None:
-        took = f"some {timedelta(seconds=round(repair['seconds']))}"
-    whole = "" if repair["full_redundancy"] else "; not everything can become whole again"
-    return f"{size} would be copied, which takes {took}{whole}."
+        took = f"about {timedelta(seconds=round(repair['seconds']))}"
+    whole = "" if repair["full_redundancy"] else "; full replication could not be restored"
+    return f"Repair would copy {size} in {took}{whole}."
 
 
 @click.command()
 @click.argument("path", callback=grid_paths)
 @as_json
 def explain(path: str, as_json: bool) -> None:
-    """Show where each chunk of a file is stored, why there, and which failures it survives."""
+    """Show where a file's replicas are stored, and why.
+
+    For each chunk, also shows how many server and rack failures it would survive.
+    """
     from filegrid.client.tools.explain import explain as explained
 
     with open_grid() as grid:
@@ -88,16 +94,19 @@ def explain(path: str, as_json: bool) -> None:
     if as_json:
         print_json(found)
         return
-    click.echo(f"{shown(found['path'])}: {found['replication']} replicas wanted")
+    click.echo(f"{shown(found['path'])}: replication {found['replication']}")
     for chunk in found["chunks"]:
         survives = chunk["survives"]
         click.echo(
-            f"chunk {chunk['index']} ({human_bytes(chunk['length'])}) survives the loss of any"
-            f" {counted(survives['servers'], 'server')}, any {counted(survives['racks'], 'rack')}"
+            f"chunk {chunk['index']} ({human_bytes(chunk['length'])}) survives the loss of any "
+            f"{counted(survives['servers'], 'server')} or any "
+            f"{counted(survives['racks'], 'rack')}"
         )
         for replica in chunk["replicas"]:
             when = replica.get("verified")
-            verified = f"read back {local_time(when)}" if when else "not read back since it came"
+            verified = (
+                f"verified {local_time(when)}" if when else "not verified since it was written"
+            )
             click.echo(
                 f"  {replica['server']} ({replica['rack']}, {replica['server_state']}):"
                 f" {replica['state']}, {verified}"

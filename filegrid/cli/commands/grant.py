@@ -1,4 +1,4 @@
-"""`filegrid grant`: who may do what in which folder."""
+"""`filegrid grant`: manage folder permissions."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ _Folder = click.argument("path", callback=grid_paths)
 
 @click.group()
 def grant() -> None:
-    """Who may do what in which folder, with all below it.
+    """Manage who may read or change each folder.
 
-    Without any grant everybody may do everything. Operators always may.
+    A grant applies to a folder and everything below it. While the grid has no grants, every user
+    has full access. Operators always have full access.
     """
 
 
@@ -29,40 +30,46 @@ def grant() -> None:
 @click.argument("level", type=click.Choice(LEVELS))
 @_Folder
 def set_grant(who: str, level: str, path: str) -> None:
-    """Let WHO do something in the folder PATH and all below it.
+    """Give WHO a permission on the folder PATH.
 
-    WHO is the name in a certificate, or a key's; '*' is everybody. LEVEL is read; add, for new
-    files and folders, but no change of what is there; change; or manage, to grant rights to others.
-    Each includes those before it. It takes the place of what WHO had at this folder before.
+    WHO is the name of a certificate or access key, or '*' for all users. The grant also applies to
+    everything below PATH, and replaces WHO's previous grant on PATH. Each level includes the ones
+    listed before it:
+
+    \b
+      read    list folders and read files
+      add     create files and folders, but not change existing ones
+      change  replace, move and remove files and folders
+      manage  grant permissions to others
     """
     with open_grid() as grid:
         grid.grant(who, level, path)
         here = [one for one in grid.grants(path) if one.who == who and one.connected]
     if who != "*" and not here:
-        note(f"note: no key is called {shown(who)}, and nobody of this name is connected now")
+        note(f"note: no access key or connected client is named {shown(who)}; check the spelling")
 
 
 @grant.command("unset")
 @_Who
 @_Folder
 def unset_grant(who: str, path: str) -> None:
-    """Take away what was granted to WHO at the folder PATH.
+    """Remove the grant of WHO on the folder PATH.
 
-    What WHO has by folders above, or as one of everybody ('*'), stays.
+    Permissions that WHO inherits from parent folders or through '*' are not affected.
     """
     with open_grid() as grid:
         grid.revoke_grant(who, path)
         if grid.status()["rights"]["open"]:
-            note("note: no grant is left, so everybody may do everything in this grid again")
+            note("note: that was the last grant, so every user now has full access to the grid")
 
 
 @grant.command("ls")
 @click.argument("path", callback=grid_paths, default="/")
 @as_json
 def list_grants(path: str, as_json: bool) -> None:
-    """List the grants that hold at PATH or below it.
+    """List the grants that apply at or below PATH.
 
-    Those of others are shown where you may manage them.
+    Other users' grants are shown only for folders that you may manage.
     """
     with open_grid() as grid:
         found = grid.grants(path)

@@ -1,4 +1,4 @@
-"""`filegrid heads`: which heads the grid has."""
+"""`filegrid heads`: change the set of voting heads."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from filegrid.cli.common.connection import open_grid
 from filegrid.cli.common.output import Invocation, note
 from filegrid.errors import DeadlineExceeded, UnsupportedVersion
 
-LOOK_SECONDS = 0.5
+POLL_SECONDS = 0.5
 
 WAIT_SECONDS = 60.0
 
 
 def _seconds(ctx: click.Context, _: click.Parameter, value: float | None) -> float:
-    """--timeout, where only that was given, bounds this too."""
+    """Return the value of --wait, which defaults to --timeout and then to WAIT_SECONDS."""
     invocation = ctx.find_object(Invocation) or Invocation()
     return value if value is not None else invocation.timeout_seconds or WAIT_SECONDS
 
@@ -29,14 +29,17 @@ Wait = click.option(
     type=float,
     callback=_seconds,
     metavar="SECONDS",
-    help="How long to wait until it is so; it goes on by itself afterwards."
-    "  [default: as --timeout, or 60]",
+    help="How long to wait for the change to finish. After that, it continues in the "
+    "background.  [default: --timeout, or 60]",
 )
 
 
 @click.group()
 def heads() -> None:
-    """Add and remove heads while the grid goes on, one at a time. 'filegrid status' lists them."""
+    """Add or remove a head while the grid is running.
+
+    Change one head at a time. 'filegrid status' lists the heads.
+    """
 
 
 @heads.command()
@@ -44,36 +47,43 @@ def heads() -> None:
 @click.argument("address", metavar="HOST:PORT")
 @Wait
 def add(name: str, address: str, wait_seconds: float) -> None:
-    """Give the head NAME, which listens at HOST:PORT, a vote.
+    """Add the head NAME at HOST:PORT as a voting member.
 
-    Start it first, with an empty data folder and the other heads in its node.heads. It counts once
-    it has caught up. A grid of an even number of heads outlives no more than one of one head less.
+    Start the head first, with an empty data folder and the other heads in its node.heads. It gets a
+    vote once it has caught up. An even number of heads tolerates no more failures than one head
+    fewer.
     """
     with open_grid() as grid:
         grid.add_head(name, address)
-        _until(lambda: has_vote(grid.status(), name), name, wait_seconds)
-    click.echo(f"{name} has a vote")
+        _wait_until(lambda: has_vote(grid.status(), name), name, wait_seconds)
+    click.echo(f"{name} is now a voting member")
 
 
 @heads.command()
 @click.argument("name")
 @Wait
 def remove(name: str, wait_seconds: float) -> None:
-    """Take the vote of the head NAME away, so that it can be stopped.
+    """Remove the head NAME so that it can be stopped.
 
-    Where it leads, another head does first. One that is dead for good can be removed as well.
+    If NAME is the leader, it first hands leadership to another head. A permanently dead head can
+    also be removed.
     """
     with open_grid() as grid:
         grid.remove_head(name)
-        _until(lambda: _role(grid.status(), name) is None, name, wait_seconds)
-    click.echo(f"{name} has no vote any more: stop it, and take it out of node.heads")
+        _wait_until(lambda: _role(grid.status(), name) is None, name, wait_seconds)
+    click.echo(f"{name} is no longer a member; stop it and remove it from node.heads")
 
 
 def has_vote(status: dict[str, Any], name: str) -> bool:
-    """:raises UnsupportedVersion: where its release is too old for this grid."""
+    """Return whether the head is a voting member.
+
+    :raises UnsupportedVersion: if its release is too old for this grid.
+    """
     for one in status["upgrade"]["unable"]:
         if one["head"] == name:
-            raise UnsupportedVersion(f"it gets a vote once it is upgraded: {one['reason']}", name)
+            raise UnsupportedVersion(
+                f"the head cannot vote until it is upgraded ({one['reason']})", name
+            )
     return _role(status, name) in ("leader", "standby")
 
 
@@ -81,11 +91,17 @@ def _role(status: dict[str, Any], name: str) -> str | None:
     return next((one["role"] for one in status["heads"] if one["name"] == name), None)
 
 
-def _until(is_so: Callable[[], bool], name: str, wait_seconds: float) -> None:
-    """:raises DeadlineExceeded: where it is not so in time."""
+def _wait_until(is_done: Callable[[], bool], name: str, wait_seconds: float) -> None:
+    """Poll until `is_done` returns true.
+
+    :raises DeadlineExceeded: if that takes longer than `wait_seconds`.
+    """
     deadline_at = time.monotonic() + wait_seconds
-    while not is_so():
+    while not is_done():
         if time.monotonic() > deadline_at:
-            note("it is noted, and goes on by itself: see the warnings of 'filegrid status'")
-            raise DeadlineExceeded(f"not done within {wait_seconds:g} s", name)
-        time.sleep(LOOK_SECONDS)
+            note(
+                "the change was recorded and continues in the background; see the warnings in "
+                "'filegrid status'"
+            )
+            raise DeadlineExceeded(f"the change did not finish within {wait_seconds:g} s", name)
+        time.sleep(POLL_SECONDS)

@@ -1,4 +1,4 @@
-"""`filegrid invite`: lets a machine or a person belong to the grid."""
+"""`filegrid invite`: create an invitation for a new machine or user."""
 
 from __future__ import annotations
 
@@ -23,18 +23,19 @@ from filegrid.model import HOLDERS, Role
     show_default=True,
     callback=duration,
     metavar="TIME",
-    help="How long it can be used: 30m, 1h, 2d; 30 days at most.",
+    help="How long the invitation is valid, such as 30m, 1h or 2d; at most 30 days.",
 )
 @click.option(
     "--home",
     type=click.Path(file_okay=False, path_type=Path),
-    help="The grid's folder, where the authority is on this machine: the first invitation needs it,"
-    " unless the configuration names it. operator.toml there is the default of --grid.",
+    help="The home folder with the certificate authority. The first invitation needs it, unless "
+    "the configuration names it. --grid then defaults to HOME/operator.toml.",
 )
 def invite(role: str, name: str, lasts_seconds: float, home: Path | None) -> None:
-    """Invite the node or user NAME: print one line that 'filegrid join' takes, once.
+    """Create an invitation for a new node or user.
 
-    Whoever has that line can join in the given ROLE and under this name. For operators only.
+    Prints a single-use token for 'filegrid join'. Anyone who has the token can join as NAME with
+    the given role, so keep it secret. Requires an operator certificate.
     """
     from filegrid.client.tools.enrollment import invite
 

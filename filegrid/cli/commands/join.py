@@ -1,4 +1,4 @@
-"""`filegrid create` and `filegrid join`: the first machine of a grid, and all others."""
+"""`filegrid create` and `filegrid join`: set up the first machine of a grid, and the others."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
 ENROLL_SECONDS = 30.0
 
-MOST_APART_SECONDS = 60
-"""Clocks that differ by less are no trouble."""
+MAX_CLOCK_SKEW_SECONDS = 60
+"""The largest clock difference that causes no warning."""
 
 
 _Address = partial(click.option, "--address", metavar="HOST:PORT")
@@ -38,25 +38,27 @@ _Settings = click.option(
     "settings",
     multiple=True,
     metavar="SECTION.KEY=VALUE",
-    help="A setting of the node, such as node.rack=dc1/r2; may be repeated.",
+    help="Set a node setting, such as node.rack=dc1/r2. Repeatable.",
 )
 
 
 @click.command()
 @click.argument("token")
-@_Home(help="Where certificate, configuration and data go; made where it is missing.")
+@_Home(help="The folder for the certificate, configuration and data. It is created if needed.")
 @_Address(
-    help="Where others reach the node.  [default: the address from which this machine reaches the"
-    " heads, and a free port]"
+    help="The address at which other nodes reach this one.  [default: the local address used to "
+    "reach the heads, and a free port]"
 )
 @_Settings
 @as_json
 def join(
     token: str, home: Path, address: str | None, settings: tuple[str, ...], as_json: bool
 ) -> None:
-    """Make this machine a part of the grid that the invitation TOKEN is from; '-' reads it.
+    """Join a grid using an invitation.
 
-    The key is made here and stays here. The last line says how to go on.
+    TOKEN is the output of 'filegrid invite'; use - to read it from standard input. The private key
+    is generated on this machine and never leaves it. The last line of the output is the command to
+    run next.
     """
     from filegrid.deploy.node_home import JoinedHome
     from filegrid.net.pki.invitation import Invitation
@@ -85,38 +87,42 @@ def join(
             }
         )
         return
-    click.echo(f"{enrolled.role} {enrolled.name} belongs to grid {invitation.grid_id}")
+    click.echo(f"{enrolled.role} {enrolled.name} has joined grid {invitation.grid_id}")
     if joined.unit_file is not None:
         unit = shlex.quote(str(joined.unit_file))
-        click.echo(f"Start it with this machine: systemctl enable --now {unit}")
-        click.echo("or by hand:")
+        click.echo(f"Start it now and at every boot: systemctl enable --now {unit}")
+        click.echo("Or start it manually:")
     click.echo(shlex.join(command))
 
 
 @click.command()
 @click.argument("name", metavar="HEAD")
-@_Home(help="Where the authority, the operator's configuration and all of the head go.")
-@_Address(required=True, help="Where others reach the head.")
+@_Home(
+    help="The folder for the certificate authority, the operator's configuration and the head's "
+    "files."
+)
+@_Address(required=True, help="The address at which other nodes reach the head.")
 @_Settings
 def create(name: str, home: Path, address: str, settings: tuple[str, ...]) -> None:
-    """Make a new grid, whose first head is to run on this machine under the name HEAD.
+    """Create a new grid with its first head on this machine.
 
-    All others join by 'filegrid invite'. A whole grid on one machine is made by 'filegrid up'.
+    HEAD is the name of that head. Add all other nodes with 'filegrid invite'. To run a whole grid
+    on one machine, use 'filegrid up' instead.
     """
     from filegrid.deploy.node_home import create
 
     head, unit, operator = create(home, name, address, parse_settings(settings))
-    click.echo("Start the head; this first time, and never again, with --create:")
+    click.echo("Start the head. Use --create only this first time:")
     click.echo(f"    {shlex.join([*head, '--create'])}")
-    click.echo("From then on let it start with this machine:")
+    click.echo("Enable it to start at boot:")
     click.echo(f"    systemctl enable {shlex.quote(str(unit))}")
-    click.echo("Then let others join:")
+    click.echo("Then invite the other nodes:")
     click.echo(f"    export FILEGRID_GRID={shlex.quote(str(operator))}")
     click.echo("    filegrid invite chunk chunk-1")
 
 
 def _enroll(invitation: Invitation, joined: JoinedHome) -> Enrolled:
-    """Ask the grid with the invitation's own certificate, which is gone with the folder."""
+    """Request a certificate, authenticating with a temporary copy of the invitation's own."""
     from filegrid.client.tools.enrollment import enroll
 
     with TemporaryDirectory() as folder:
@@ -137,19 +143,22 @@ def _enroll(invitation: Invitation, joined: JoinedHome) -> Enrolled:
 
 
 def _check_clock(invitation: Invitation) -> None:
-    """:raises NotPermitted: where it has surely ended, unless this clock is wrong."""
+    """Check that the invitation is valid according to this machine's clock.
+
+    :raises NotPermitted: if it is not.
+    """
     now, certificate = datetime.now(timezone.utc), invitation.certificate
     if not certificate.not_valid_before_utc <= now < certificate.not_valid_after_utc:
         raise NotPermitted(
-            f"the invitation is good until {invitation.ends:%Y-%m-%d %H:%M} UTC, and this machine's"
-            f" clock says {now:%Y-%m-%d %H:%M}",
-            advice="set the clock where it is wrong, or ask for another invitation",
+            f"the invitation is valid until {invitation.ends:%Y-%m-%d %H:%M} UTC, and this "
+            f"machine's clock says {now:%Y-%m-%d %H:%M}",
+            advice="correct the clock if it is wrong, or ask for a new invitation",
         )
 
 
 def _compare_clocks(enrolled: Enrolled) -> None:
     ahead_seconds = time.time() - enrolled.wall_ms / 1000
-    if abs(ahead_seconds) > MOST_APART_SECONDS:
+    if abs(ahead_seconds) > MAX_CLOCK_SKEW_SECONDS:
         minutes = round(abs(ahead_seconds) / 60)
         side = "ahead of" if ahead_seconds > 0 else "behind"
-        note(f"this machine's clock is {minutes} min {side} the grid's: set it")
+        note(f"this machine's clock is {minutes} min {side} the grid's; correct it")

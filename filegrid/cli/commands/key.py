@@ -1,4 +1,4 @@
-"""`filegrid key`: who has no certificate, and speaks to the grid through a gateway."""
+"""`filegrid key`: manage the access keys that gateways accept."""
 
 from __future__ import annotations
 
@@ -11,9 +11,10 @@ from filegrid.cli.common.output import print_json
 
 @click.group()
 def key() -> None:
-    """Keys for programs and people without a certificate, as S3's clients use them; for operators.
+    """Manage access keys for S3 and HTTPS clients.
 
-    A key's rights are those of its name, as 'filegrid grant' says them.
+    An access key lets a program or person without a certificate use a gateway. It has the
+    permissions that 'filegrid grant' gives to its name. Requires an operator certificate.
     """
 
 
@@ -30,7 +31,10 @@ def _show(name: str, *, renew: bool, as_json: bool) -> None:
 @click.argument("name")
 @as_json
 def add(name: str, as_json: bool) -> None:
-    """Make a key for NAME. The secret is shown this once."""
+    """Create an access key for NAME.
+
+    The secret key is shown only once.
+    """
     _show(name, renew=False, as_json=as_json)
 
 
@@ -38,14 +42,14 @@ def add(name: str, as_json: bool) -> None:
 @click.argument("name")
 @as_json
 def renew(name: str, as_json: bool) -> None:
-    """Give NAME another key; the one before opens nothing any more."""
+    """Replace the access key of NAME and revoke the old one."""
     _show(name, renew=True, as_json=as_json)
 
 
 @key.command()
 @click.argument("name")
 def remove(name: str) -> None:
-    """Let the key of NAME open nothing any more."""
+    """Revoke the access key of NAME."""
     with open_grid() as grid:
         grid.runner.run(lambda: grid.client.accounts.remove_key(name))
 
@@ -53,7 +57,7 @@ def remove(name: str) -> None:
 @key.command()
 @as_json
 def ls(as_json: bool) -> None:
-    """List the keys, and the hour in which each was used last."""
+    """List access keys and the hour of their last use."""
     with open_grid() as grid:
         found = grid.runner.run(grid.client.accounts.keys)
     if as_json:
@@ -61,5 +65,5 @@ def ls(as_json: bool) -> None:
         return
     for one in found:
         used = f"used {local_time(one.used)}" if one.used is not None else "never used"
-        lost = "" if one.has_secret else "  without secret: filegrid key renew"
+        lost = "" if one.has_secret else "  secret lost; run 'filegrid key renew'"
         click.echo(f"{one.name:24}  {one.access_key}  {used}{lost}")

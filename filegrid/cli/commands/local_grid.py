@@ -1,4 +1,4 @@
-"""`filegrid up`, `down`, `start`, `stop` and `kill`: a whole grid on this machine."""
+"""`filegrid up`, `down`, `start`, `stop` and `kill`: run a whole grid on this machine."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _Home = click.option(
     "--home",
     required=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="The grid's folder on this machine.",
+    help="The grid's home folder.",
 )
 _Node = click.argument("node")
 
@@ -28,7 +28,10 @@ _ASK_SECONDS = 5.0
 
 
 def readiness(grid: LocalGrid) -> Callable[[], str | None]:
-    """What says why `grid` does not take writes yet; None once it does, on all that run."""
+    """Return a check that gives the reason why `grid` is not ready, or None once it is.
+
+    A grid is ready when it has a leader and all of its running nodes have joined.
+    """
 
     def not_ready() -> str | None:
         expected = {node for node in grid.running() if node not in grid.home.gateways}
@@ -38,64 +41,69 @@ def readiness(grid: LocalGrid) -> Callable[[], str | None]:
         except Unavailable as error:
             return str(error)
         if status["leader"] is None:
-            return "no head leads yet"
-        there = {
+            return "no leader has been elected yet"
+        joined = {
             server["name"]
             for server in status["chunk_servers"]
             if server["state"] not in ("suspect", "dead")
         }
         members = [*status["heads"], *status["health"]]
-        there |= {member["name"] for member in members if member["role"] != "down"}
-        if expected - there:
-            return f"waiting for {', '.join(sorted(expected - there))}"
+        joined |= {member["name"] for member in members if member["role"] != "down"}
+        if expected - joined:
+            return f"waiting for {', '.join(sorted(expected - joined))}"
         roles = {member["role"] for member in status["health"]}
         if roles and "coordinator" not in roles:
-            return "no health node coordinates yet"
+            return "no health coordinator has been elected yet"
         return None
 
     return not_ready
 
 
 def parse_settings(texts: tuple[str, ...]) -> dict[str, str]:
-    """``section.key=value``, each.
+    """Parse ``section.key=value`` arguments.
 
-    :raises InvalidRequest: where a text is not of this form.
+    :raises InvalidRequest: if an argument does not have this form.
     """
     settings: dict[str, str] = {}
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or "." not in name:
-            raise InvalidRequest("is not section.key=value", f"--set {text}")
+            raise InvalidRequest("expected section.key=value", f"--set {text}")
         settings[name.strip()] = value.strip()
     return settings
 
 
 @click.command()
 @_Home
-@click.option("--heads", type=int, help="How many heads, an odd number.  [default: 3]")
-@click.option("--health", type=int, help="How many health nodes, odd or none.  [default: 3]")
-@click.option("--chunk-servers", type=int, help="How many chunk servers.  [default: 5]")
-@click.option("--racks", type=int, help="Racks that they are spread over.  [default: 3]")
+@click.option("--heads", type=int, help="Number of heads; must be odd.  [default: 3]")
+@click.option("--health", type=int, help="Number of health nodes; odd or 0.  [default: 3]")
+@click.option("--chunk-servers", type=int, help="Number of chunk servers.  [default: 5]")
+@click.option("--racks", type=int, help="Number of racks for the chunk servers.  [default: 3]")
 @click.option(
     "--gateways",
     type=click.IntRange(0, 100),
-    help="How many gateways, for programs that speak HTTPS or S3; it can be changed later."
-    "  [default: 1 in a new grid]",
+    help="Number of HTTPS and S3 gateways. It can be changed later.  [default: 1 in a new grid]",
 )
 @click.option(
-    "--base-port", type=int, help="The first node's port, best below 32768.  [default: free ports]"
+    "--base-port",
+    type=int,
+    help="The first node's port, preferably below 32768.  [default: free ports]",
 )
 @click.option(
-    "--set", "texts", multiple=True, metavar="SECTION.KEY=VALUE", help="A setting; can be repeated."
+    "--set",
+    "texts",
+    multiple=True,
+    metavar="SECTION.KEY=VALUE",
+    help="Change a setting. Repeatable.",
 )
-@click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
+@click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 def up(
     home: Path, texts: tuple[str, ...], gateways: int | None, as_json: bool, **flags: int | None
 ) -> None:
-    """Start a whole grid on this machine; create it first if there is none.
+    """Start a local grid, creating it if necessary.
 
-    Returns once the grid takes writes. A grid that was stopped goes on with its data; one that
-    runs is left alone.
+    All nodes run on this machine. The command returns once the grid accepts writes. A stopped grid
+    restarts with its data, and a running grid is left as it is.
     """
     from filegrid.deploy.environment import write_environment
     from filegrid.deploy.local_grid import LocalGrid, Shape
@@ -114,12 +122,12 @@ def up(
         if not grid.home.created:
             raise
     grid.wait_ready(readiness(grid))
-    for failure in grid.failures():  # it takes writes without these
+    for failure in grid.failures():  # the grid accepts writes without these nodes
         note(f"filegrid: {failure}")
     try:
         write_environment(grid)
-    except GridError as error:  # the grid is up all the same
-        note(f"filegrid: no key for the gateway: {error}")
+    except GridError as error:  # not fatal: the grid is running
+        note(f"filegrid: could not create an access key for the gateway: {error}")
     if as_json:
         print_json(_to_json(grid))
     else:
@@ -143,17 +151,17 @@ def _how_to_use(grid: LocalGrid) -> str:
     count = Counter(name.partition("-")[0] for name in grid.nodes)
     home, operator = quote(str(grid.folder)), quote(str(grid.operator_file))
     files = [quote(str(grid.folder / name)) for name in ("web.env", "s3.env")]
-    by_https = f"By HTTPS and S3, with the key that is there: set -a; . {files[0]}; . {files[1]}"
+    by_https = f"For HTTPS and S3, load the access key: set -a; . {files[0]}; . {files[1]}"
     return "\n".join(
         [
-            f"The grid in {grid.folder} takes writes: {counted(count['head'], 'head')},"
-            f" {counted(count['health'], 'health node')},"
-            f" {counted(count['chunk'], 'chunk server')}. Use it with:",
+            f"The grid in {grid.folder} is ready: {counted(count['head'], 'head')}, "
+            f"{counted(count['health'], 'health node')}, "
+            f"{counted(count['chunk'], 'chunk server')}. Use it with:",
             f"  export FILEGRID_GRID={quote(str(grid.grid_file))}",
             "  filegrid put LOCAL /path",
             "  filegrid status",
             *([by_https] if grid.home.gateways else []),
-            f"What only an operator may do: --grid {operator}",
+            f"For operator commands, add: --grid {operator}",
             f"Stop it with: filegrid down --home {home}",
         ]
     )
@@ -162,7 +170,7 @@ def _how_to_use(grid: LocalGrid) -> str:
 @click.command()
 @_Home
 def down(home: Path) -> None:
-    """Stop a whole grid on this machine cleanly; its data stays."""
+    """Stop a local grid cleanly, keeping its data."""
     from filegrid.deploy.local_grid import LocalGrid
 
     LocalGrid(home).down()
@@ -171,18 +179,18 @@ def down(home: Path) -> None:
 @click.command()
 @_Node
 @_Home
-@click.option("--create", is_flag=True, help="Let a chunk server make the folders of new disks.")
+@click.option("--create", is_flag=True, help="Let a chunk server create the folders of new disks.")
 def start(node: str, home: Path, create: bool) -> None:
-    """Start one NODE of a grid on this machine."""
+    """Start one node of a local grid."""
     from filegrid.deploy.local_grid import LocalGrid
     from filegrid.deploy.local_home import role_of
 
     if create and role_of(node) != "chunk":
-        raise InvalidRequest("only a chunk server may make its folders again", node)
+        raise InvalidRequest("--create applies only to chunk servers", node)
 
     grid = LocalGrid(home)
     if grid.pid(node) is not None:
-        note(f"{node} runs already")
+        note(f"{node} is already running")
     grid.start(node, create=create)
 
 
@@ -190,12 +198,12 @@ def start(node: str, home: Path, create: bool) -> None:
 @_Node
 @_Home
 def stop(node: str, home: Path) -> None:
-    """Stop one NODE of a grid on this machine cleanly (SIGTERM)."""
+    """Stop one node of a local grid cleanly (SIGTERM)."""
     from filegrid.deploy.local_grid import LocalGrid
 
     grid = LocalGrid(home)
     if grid.pid(node) is None:
-        note(f"{node} does not run")
+        note(f"{node} is not running")
     grid.stop(node)
 
 
@@ -203,10 +211,13 @@ def stop(node: str, home: Path) -> None:
 @_Node
 @_Home
 def kill(node: str, home: Path) -> None:
-    """Kill one NODE of a grid on this machine (SIGKILL), as a crash would."""
+    """Kill one node of a local grid to simulate a crash.
+
+    The node is sent SIGKILL.
+    """
     from filegrid.deploy.local_grid import LocalGrid
 
     grid = LocalGrid(home)
     if grid.pid(node) is None:
-        note(f"{node} does not run")
+        note(f"{node} is not running")
     grid.kill(node)

@@ -22,21 +22,20 @@ if TYPE_CHECKING:
     from filegrid.client.stat import Stat
 
 PAGE = 1000
-"""Entries whose columns are made equally wide."""
+"""The number of entries whose columns are aligned together."""
 
 
 @click.command()
 @click.argument("path", callback=grid_paths, default="/")
-@click.option(
-    "-l", "long", is_flag=True, help="With permissions, replication, size and time of each."
-)
+@click.option("-l", "long", is_flag=True, help="Show permissions, replication, size and time.")
 @human
-@click.option("-R", "recursive", is_flag=True, help="With all folders below.")
+@click.option("-R", "recursive", is_flag=True, help="List subfolders recursively.")
 @as_json
 def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> None:
-    """List a folder, or a single file. PATH is / by default.
+    """List a folder or a file.
 
-    The time is that of the file where it came from, if that is known, or else when it came.
+    PATH defaults to /. Times are the original modification times if they are known, and otherwise
+    the upload times.
     """
     from filegrid.cli.quick.client import QuickClient
 
@@ -53,7 +52,7 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
         elif not top.is_folder:
             click.echo(show(top, top.path))
         elif recursive:
-            list_below(grid, top.path, show)
+            list_recursively(grid, top.path, show)
         else:
             for _, text in lines(grid.listdir(top.path), show):
                 click.echo(text)
@@ -65,8 +64,8 @@ def listed(grid: QuickClient, top: Stat, recursive: bool) -> Iterator[Stat]:
     return grid.client().walk(top.path) if recursive else grid.listdir(top.path)
 
 
-def list_below(grid: QuickClient, top: str, show: Callable[[Stat, str], str]) -> None:
-    """As `ls -R`: each folder under a line with its path; not those removed meanwhile."""
+def list_recursively(grid: QuickClient, top: str, show: Callable[[Stat, str], str]) -> None:
+    """List folders recursively in the format of `ls -R`, skipping any that disappear meanwhile."""
     folders = [top]
     while folders:
         folder = folders.pop()
@@ -86,7 +85,7 @@ def list_below(grid: QuickClient, top: str, show: Callable[[Stat, str], str]) ->
 
 
 def lines(entries: Iterator[Stat], show: Callable[..., str]) -> Iterator[tuple[Stat, str]]:
-    """Each with its line; a page at a time has its columns under each other."""
+    """Yield each entry with its formatted line, aligning the columns one page at a time."""
     while page := list(islice(entries, PAGE)):
         width = max(len(permissions(entry)) for entry in page)
         for entry in page:
@@ -94,7 +93,10 @@ def lines(entries: Iterator[Stat], show: Callable[..., str]) -> Iterator[tuple[S
 
 
 def line(entry: Stat, name: str, *, long: bool, human: bool, width: int = 0) -> str:
-    """:param width: of the permissions."""
+    """Format one entry of a listing.
+
+    :param width: the width of the permissions column.
+    """
     if not long:
         return shown(name)
     replication = "-" if entry.is_folder else str(entry.replication)
@@ -105,7 +107,7 @@ def line(entry: Stat, name: str, *, long: bool, human: bool, width: int = 0) -> 
 
 
 def permissions(entry: Stat) -> str:
-    """As ls: `-rw-r--r--`; only the first letter where nobody said which."""
+    """Format a mode like `-rw-r--r--`, or return only the type letter if no mode is stored."""
     kind = {"folder": "d", "link": "l"}.get(entry.kind, "-")
     return kind if entry.mode is None else kind + filemode(entry.mode)[1:]
 
@@ -118,10 +120,10 @@ def local_time(seconds: float) -> str:
 @click.argument("path", callback=grid_paths)
 @as_json
 def stat(path: str, as_json: bool) -> None:
-    """Show everything about a file or folder; with --json also where each replica is.
+    """Show the details of a file or folder.
 
-    Of the times, `mtime` is when this version came into the grid, and `modified` when the file was
-    changed where it came from.
+    With --json, the output also lists the location of each replica. There, `mtime` is when this
+    version was stored in the grid, and `modified` is the file's original modification time.
     """
     from filegrid.cli.quick.client import QuickClient
 
@@ -134,7 +136,7 @@ def stat(path: str, as_json: bool) -> None:
     click.echo(f"path         {shown(found.path)}")
     click.echo(f"kind         {found.kind}")
     if found.target:
-        click.echo(f"leads to     {shown(found.target)}")
+        click.echo(f"target       {shown(found.target)}")
     if found.modified is not None:
         click.echo(f"modified     {local_time(found.modified)}")
     click.echo(f"stored       {local_time(found.mtime)}")
@@ -149,12 +151,12 @@ def stat(path: str, as_json: bool) -> None:
         in_short = f" ({human_bytes(found.size)})" if found.size >= 1000 else ""
         click.echo(f"size         {found.size} bytes{in_short}")
         click.echo(f"replication  {found.replication}")
-        click.echo(f"chunks       {found.chunk_count} of {found.chunk_bytes} bytes at most")
+        click.echo(f"chunks       {found.chunk_count} of up to {found.chunk_bytes} bytes")
         click.echo(f"digest       {found.digest}")
 
 
 def chunks_document(grid: Grid, found: Stat) -> list[dict[str, Any]]:
-    """The chunks of a file, and of each replica where it lies, as its own server says."""
+    """Return a file's chunks as JSON, with each replica's location as its server reports it."""
     from filegrid.client.tools.fsck import inspect_file
 
     return [

@@ -1,4 +1,4 @@
-"""`filegrid mount` and `filegrid umount`: a folder of the grid as one of this machine."""
+"""`filegrid mount` and `filegrid umount`: mount the grid as a local file system."""
 
 from __future__ import annotations
 
@@ -17,89 +17,100 @@ from filegrid.cli.common.output import note
 from filegrid.errors import GridError, one_line
 
 LOG_BYTES = 1024 * 1024
-"""Of a log; one as long that came before it is kept beside it."""
+"""The size at which the log is rotated. One previous log is kept."""
 
 
 @click.command()
 @click.argument("folder", metavar="DIR", type=click.Path(path_type=Path))
-@click.option("--path", default="/", callback=grid_paths, help="Only this folder of the grid.")
-@click.option("--read-only", is_flag=True, help="Nothing can be changed there.")
+@click.option(
+    "--path", default="/", callback=grid_paths, help="Mount only this folder of the grid."
+)
+@click.option("--read-only", is_flag=True, help="Mount read-only.")
 @click.option(
     "--all-users",
     is_flag=True,
-    help="Let other users of this machine in, as far as the permissions of files do. Who is not"
-    " root needs user_allow_other in /etc/fuse.conf for it.",
+    help="Allow other local users access, subject to file permissions. Unless you are root, "
+    "this requires user_allow_other in /etc/fuse.conf.",
 )
 @click.option(
-    "--foreground", is_flag=True, help="Stay, and log to standard error, as systemd wants it."
+    "--foreground",
+    is_flag=True,
+    help="Stay in the foreground and log to standard error, as under systemd.",
 )
 @click.option(
     "--log",
     type=click.Path(path_type=Path, dir_okay=False),
-    help="Where to log in the background.  [default: a file in ~/.local/state/filegrid]",
+    help="The log file of the background process.  [default: a file in ~/.local/state/filegrid]",
 )
 def mount(
     folder: Path, path: str, read_only: bool, all_users: bool, foreground: bool, log: Path | None
 ) -> None:
-    """Mount the grid on the folder DIR, for all programs of this machine.
+    """Mount the grid as a local file system.
 
-    Returns once it is there; a process in the background serves it until 'filegrid umount DIR'. A
-    mount whose process is gone is mended by mounting again.
+    Returns once the grid is mounted on DIR. A background process serves it until 'filegrid umount
+    DIR'. If that process dies, mount again to recover.
     """
     from filegrid.mount.mount_point import prepare
 
     place = prepare(folder)
     if foreground:
         _log_to(logging.StreamHandler())
-        _serve(place, path, read_only=read_only, for_all=all_users, told=None)
+        _serve(place, path, read_only=read_only, for_all=all_users, ready_fd=None)
         return
-    told, tell = os.pipe()
-    if child := os.fork():  # before any thread is there
-        os.close(tell)
-        _wait(child, told)
+    ready_fd, write_fd = os.pipe()
+    if child := os.fork():  # fork before any thread starts
+        os.close(write_fd)
+        _wait(child, ready_fd)
         return
     os.setsid()
-    os.close(told)
+    os.close(ready_fd)
     _log_to(_open_log(log, place))
-    _serve(place, path, read_only=read_only, for_all=all_users, told=tell)
+    _serve(place, path, read_only=read_only, for_all=all_users, ready_fd=write_fd)
 
 
 @click.command()
 @click.argument("folder", metavar="DIR", type=click.Path(path_type=Path))
 def umount(folder: Path) -> None:
-    """Unmount the grid from the folder DIR. It works whatever state the grid is in."""
+    """Unmount the grid from DIR.
+
+    This works even if the grid is unreachable.
+    """
     from filegrid.mount.mount_point import unmount
 
     if not unmount(folder):
-        note(f"{folder} is free; programs that have files open there keep them until they end")
+        note(f"{folder} is unmounted; programs with open files there keep them until they exit")
 
 
-def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, told: int | None) -> None:
-    """:param told: where to say that it is mounted, and standard error is not needed any more."""
+def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, ready_fd: int | None) -> None:
+    """Mount the grid and serve it until it is unmounted.
+
+    :param ready_fd: a pipe on which to signal that the mount is ready. The standard streams are
+        redirected to /dev/null at that point.
+    """
     try:
         from filegrid.mount.binding import ENDED, read_further_ahead, serve
     except (ImportError, OSError) as error:
         raise GridError(
-            f"mounting needs a library that is not there ({error})",
-            advice="pip install 'filegrid[mount]', and install the package fuse3",
+            f"a library that mounting requires is missing ({error})",
+            advice="install FileGrid with its 'mount' extra, and the system package fuse3",
         ) from error
     from filegrid.mount.tree import Tree
     from filegrid.net.systemd import Supervisor
 
-    def settle() -> None:
-        """Called beside the one that serves: this already asks the mount itself."""
+    def on_mounted() -> None:
+        """Finish the setup. This runs in its own thread because it accesses the mount."""
         mounted.set()
         read_further_ahead(str(place))
-        grid.runner.run(say_ready)
-        logging.info("%s is mounted on %s, by process %d", path, place, os.getpid())
-        if told is not None:
+        grid.runner.run(notify_ready)
+        logging.info("%s is mounted on %s by process %d", path, place, os.getpid())
+        if ready_fd is not None:
             silence = os.open(os.devnull, os.O_RDWR)
             for stream in (0, 1, 2):
                 os.dup2(silence, stream)
-            os.write(told, b"+")
-            os.close(told)
+            os.write(ready_fd, b"+")
+            os.close(ready_fd)
 
-    async def say_ready() -> None:
+    async def notify_ready() -> None:
         supervisor.ready()
 
     mounted = threading.Event()
@@ -107,7 +118,7 @@ def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, told: int 
         supervisor = Supervisor(grid.client.access.runtime.clock)
         tree = Tree(grid.client, path)
         grid.runner.run(tree.start)
-        signal.signal(signal.SIGTERM, signal.SIG_DFL)  # libfuse unmounts then
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)  # libfuse handles it by unmounting
         try:
             serve(
                 tree,
@@ -116,39 +127,39 @@ def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, told: int 
                 name=f"filegrid:{path}",
                 for_all=for_all,
                 read_only=read_only,
-                ready=threading.Thread(target=settle, daemon=True).start,
+                ready=threading.Thread(target=on_mounted, daemon=True).start,
             )
         except RuntimeError as error:
             if not mounted.is_set():
-                raise GridError("libfuse could not mount it", str(place)) from error
+                raise GridError("libfuse could not mount the grid here", str(place)) from error
             if error.args[0] not in ENDED:
-                raise GridError(f"the mount has failed: {error}", str(place)) from error
+                raise GridError(f"the mount failed: {error}", str(place)) from error
         finally:
             grid.runner.run(tree.stop)
 
 
-def _wait(child: int, told: int) -> None:
-    """Return once the process in the background has mounted it, or end as it did."""
-    if not os.read(told, 1):
+def _wait(child: int, ready_fd: int) -> None:
+    """Wait until the background process has mounted the grid, or exit with its exit code."""
+    if not os.read(ready_fd, 1):
         _, status = os.waitpid(child, 0)
         sys.exit(os.waitstatus_to_exitcode(status) or 1)
 
 
-def _usual_log(place: Path) -> Path:
-    from filegrid.config.schema import expanded
+def _default_log(place: Path) -> Path:
+    from filegrid.config.schema import expand_home
 
-    state = expanded(os.environ.get("XDG_STATE_HOME") or "~/.local/state") / "filegrid"
+    state = expand_home(os.environ.get("XDG_STATE_HOME") or "~/.local/state") / "filegrid"
     state.mkdir(parents=True, exist_ok=True)
     return state / f"mount{str(place).replace('/', '-')}.log"
 
 
 def _open_log(file: Path | None, place: Path) -> logging.Handler:
     try:
-        return RotatingFileHandler(file or _usual_log(place), maxBytes=LOG_BYTES, backupCount=1)
+        return RotatingFileHandler(file or _default_log(place), maxBytes=LOG_BYTES, backupCount=1)
     except OSError as error:
         raise GridError(
-            f"the mount has no place for its log: {one_line(error)}",
-            advice="name a file with --log, or stay with --foreground",
+            f"cannot open the mount's log file ({one_line(error)})",
+            advice="choose a file with --log, or use --foreground",
         ) from error
 
 

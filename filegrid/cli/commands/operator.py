@@ -1,4 +1,4 @@
-"""The operator's verbs: what only an operator's certificate opens."""
+"""Maintenance commands: `filegrid handover`, `drain`, `undrain`, `repair` and `balance`."""
 
 from __future__ import annotations
 
@@ -7,39 +7,48 @@ from typing import Any
 
 import click
 
-from filegrid.cli.commands.forecast import targets_of
+from filegrid.cli.commands.forecast import split_targets
 from filegrid.cli.commands.status import work_line
 from filegrid.cli.common.connection import as_json, open_grid
 from filegrid.cli.common.output import human_bytes, note, print_json
 
-LOOK_SECONDS = 1.0
-"""Between two looks at how far something is that is waited for."""
+POLL_SECONDS = 1.0
+"""The polling interval of --wait."""
 
 _Targets = click.argument(
-    "targets", metavar="NODE|rack:RACK...", nargs=-1, required=True, callback=targets_of
+    "targets", metavar="NODE|rack:RACK...", nargs=-1, required=True, callback=split_targets
 )
 
 
 @click.command()
 @click.argument("head")
 def handover(head: str) -> None:
-    """Make HEAD the leader; changes wait for a moment and none is lost."""
+    """Transfer leadership to another head.
+
+    Writes pause briefly, and none is lost.
+    """
     with open_grid() as grid:
         grid.hand_over(head)
 
 
 @click.command()
 @_Targets
-@click.option("--dry-run", is_flag=True, help="Change nothing; say what is there and in the way.")
-@click.option("--wait", is_flag=True, help="Return once all are safe to switch off.")
+@click.option(
+    "--dry-run",
+    is_flag=True,
+    help="Show the data to move and any blockers, without changing anything.",
+)
+@click.option("--wait", is_flag=True, help="Wait until all the servers are safe to switch off.")
 @as_json
 def drain(targets: list[str], dry_run: bool, wait: bool, as_json: bool) -> None:
-    """Empty chunk servers, so that they can be switched off without any loss.
+    """Move all data off chunk servers or racks.
 
-    It begins at once and goes on by itself, whatever head leads, until 'filegrid undrain'. A server
-    gets no new chunks then, and what it holds is made elsewhere; it is "drained" once nothing needs
-    it any more. A dead one that never comes back is written off so. A rack (rack:dc1/r2) means the
-    servers that are in it now.
+    A draining server receives no new chunks, and its chunks are re-replicated to other servers.
+    Once its state is "drained", it can be switched off without loss. Draining starts immediately
+    and continues across leader changes until 'filegrid undrain'.
+
+    Drain a permanently dead server to retire it. A rack (rack:dc1/r2) stands for the servers that
+    are in it now.
     """
     if wait and dry_run:
         raise click.UsageError("--wait and --dry-run cannot be used together")
@@ -50,7 +59,7 @@ def drain(targets: list[str], dry_run: bool, wait: bool, as_json: bool) -> None:
             if found != shown and not as_json:
                 show_drains(found)
             shown = found
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
             found = grid.drain(*targets, dry_run=True)
     if as_json:
         print_json({"servers": found})
@@ -61,20 +70,25 @@ def drain(targets: list[str], dry_run: bool, wait: bool, as_json: bool) -> None:
 @click.command()
 @_Targets
 def undrain(targets: list[str]) -> None:
-    """Cancel the drain of chunk servers: they stay, and take new chunks."""
+    """Cancel a drain.
+
+    The chunk servers stay in the grid and accept new chunks again.
+    """
     with open_grid() as grid:
         grid.drain(*targets, undo=True)
 
 
 @click.command()
-@click.option("--now", is_flag=True, help="Wait for nobody who is away.")
+@click.option(
+    "--now", is_flag=True, help="Repair immediately instead of waiting for absent servers."
+)
 @as_json
 def repair(now: bool, as_json: bool) -> None:
-    """Show what is being repaired, and what repair waits for.
+    """Show the progress of repair, or start it early.
 
-    It needs nobody to start it. Where many servers vanish together it waits for them for
-    repair.restraint_seconds, and for a server that was stopped in good order for
-    chunk.maintenance_seconds; with --now, which only an operator may say, it does not.
+    Repair is automatic. It waits for repair.restraint_seconds after many servers fail together, and
+    for chunk.maintenance_seconds after a server is stopped cleanly. --now skips these delays, and
+    requires an operator certificate.
     """
     with open_grid() as grid:
         if now:
@@ -85,22 +99,22 @@ def repair(now: bool, as_json: bool) -> None:
     if as_json:
         print_json({"work": work})
     elif not now or work:
-        nothing = "nothing has to be repaired" if is_known else "; ".join(status["because"])
+        nothing = "nothing needs repair" if is_known else "; ".join(status["because"])
         click.echo("\n".join(map(work_line, work)) or nothing)
 
 
 @click.command()
-@click.option("--wait", is_flag=True, help="Return once the servers are evenly full.")
+@click.option("--wait", is_flag=True, help="Wait until the servers are balanced.")
 def balance(wait: bool) -> None:
-    """Move chunks until the servers are evenly full, now and at the speed of repair.
+    """Even out disk usage across chunk servers now.
 
-    It stops by itself once all are within balance.band_percent of the mean. The grid does the same
-    by itself, more slowly.
+    Chunks are moved at the speed of repair until every server is within balance.band_percent of the
+    mean. The grid also balances automatically, but more slowly.
     """
     with open_grid() as grid:
         grid.balance()
         while wait:
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
             work = [one for one in grid.status()["work"] if one["kind"] == "balance"]
             if not work:
                 break
@@ -111,12 +125,12 @@ def balance(wait: bool) -> None:
 def show_drains(servers: list[dict[str, Any]]) -> None:
     for server in servers:
         if server["state"] == "drained":
-            click.echo(f"{server['server']} is drained: safe to switch off")
+            click.echo(f"{server['server']} is drained and safe to switch off")
             continue
         size = human_bytes(server["bytes_left"])
         click.echo(
-            f"{server['server']} is {server['state']}: {server['chunks_left']} chunks ({size})"
-            " are to be made elsewhere"
+            f"{server['server']} is {server['state']}: {counted(server['chunks_left'], 'chunk')} "
+            f"({size}) left to move"
         )
         for blocker in server["blockers"]:
             note(f"{server['server']}: {blocker}")

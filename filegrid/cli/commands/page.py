@@ -1,4 +1,4 @@
-"""`filegrid page`: the grid in a browser, without a gateway."""
+"""`filegrid page`: serve the web page locally, without a gateway."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ from filegrid.cli.common.output import Invocation
     "--port",
     type=click.IntRange(0, 65535),
     default=0,
-    help="Where it is on this machine.  [default: any that is free]",
+    help="The local port to listen on.  [default: any free port]",
 )
 @click.option(
     "--home",
     type=click.Path(file_okay=False, path_type=Path),
-    help="The grid's folder, where the authority is on this machine; operator.toml there is the"
-    " default of --grid.",
+    help="The home folder with the certificate authority. --grid then defaults to "
+    "HOME/operator.toml.",
 )
-@click.option("--no-browser", is_flag=True, help="Only say where it is.")
+@click.option("--no-browser", is_flag=True, help="Print the URL without opening a browser.")
 def page(port: int, home: Path | None, no_browser: bool) -> None:
-    """Show files, grid and rights in a browser, until Ctrl-C.
+    """Open the grid's web page in a browser.
 
-    The page that gateways have, for you alone, and with your own certificate: an operator makes
-    keys and invitations there, too. Whoever has its address can do what you can.
+    Serves the same page as a gateway, with files, status and permissions, on this machine until
+    Ctrl-C. It uses your certificate, so an operator can also create access keys and invitations.
+    Anyone who has the URL can act as you.
     """
     from filegrid.client.core.runner import ReactorThread
     from filegrid.gateway.page.local import LocalPage
@@ -44,7 +45,7 @@ def page(port: int, home: Path | None, no_browser: bool) -> None:
     authority = find_authority(home, click.get_current_context().ensure_object(Invocation))
     with open_grid() as grid:
         runner = ReactorThread()
-        # The first part says what to put there where nobody knows a gateway.
+        # If no gateway is known, links start with a placeholder for the user to replace.
         local = LocalPage(grid.client, authority, find_gateway() or "https://GATEWAY")
         address = runner.run(lambda: local.start(runner.reactor, port))
         try:
@@ -52,18 +53,21 @@ def page(port: int, home: Path | None, no_browser: bool) -> None:
             if no_browser:
                 signal.pause()
                 return
-            with leading_to(address) as way:
-                webbrowser.open(way)
+            with redirect_file(address) as url:
+                webbrowser.open(url)
                 signal.pause()
         finally:
             runner.run(local.stop)
 
 
 @contextmanager
-def leading_to(address: str) -> Iterator[str]:
-    """A file that takes a browser to the page, as a URL. All users of a machine see with which
-    arguments programs run there, and the address itself would let them in."""
-    # Some browsers may read nowhere else, nor what is hidden. It stays "~" where nobody knows it.
+def redirect_file(address: str) -> Iterator[str]:
+    """Yield the URL of a temporary file that redirects a browser to `address`.
+
+    The address is a secret, and a browser's command line is visible to all local users.
+    """
+    # Sandboxed browsers can read only non-hidden files in the home folder. If the home folder is
+    # unknown, "~" stays unexpanded.
     home = os.path.expanduser("~")  # noqa: PTH111
     folder = home if os.access(home, os.W_OK) else None
     with NamedTemporaryFile("w", dir=folder, prefix="filegrid-page-", suffix=".html") as file:

@@ -1,4 +1,4 @@
-"""`filegrid policy` and `filegrid quota`: what holds for a folder and all below it."""
+"""`filegrid policy` and `filegrid quota`: manage the policies and quotas of folders."""
 
 from __future__ import annotations
 
@@ -21,12 +21,14 @@ _QUOTA = ("quota_bytes", "quota_files")
 
 
 def size(ctx: click.Context, param: click.Parameter, value: str | None) -> int | None:
-    """Bytes, written 1000000, 500M or 1.5T (of 1024)."""
+    """Parse a size such as 1000000, 500M or 1.5T. The units are powers of 1024."""
     if value is None:
         return None
     found = _SIZE.fullmatch(value.strip())
     if found is None:
-        raise click.BadParameter(f"'{value}' is no size; write 1000000, 500M or 1.5T", ctx, param)
+        raise click.BadParameter(
+            f"'{value}' is not a size; use a form such as 1000000, 500M or 1.5T", ctx, param
+        )
     number, unit = found.groups()
     return int(float(number) * 1024 ** _POWERS[unit.lower()])
 
@@ -36,40 +38,46 @@ _Folder = click.argument("path", callback=grid_paths)
 
 @click.group()
 def policy() -> None:
-    """Replication, spread and time in the trash of folders; folders below inherit them."""
+    """Manage replication and trash retention per folder.
+
+    A policy sets the replication, the spread of replicas and the time in the trash. Subfolders
+    inherit it.
+    """
 
 
 @policy.command("set")
 @_Folder
 @click.option(
-    "--replication", type=click.IntRange(1, MAX_REPLICATION), help="Replicas of each chunk."
+    "--replication",
+    type=click.IntRange(1, MAX_REPLICATION),
+    help="Number of replicas of each chunk.",
 )
 @click.option(
     "--spread",
     type=click.Choice(["rack", "host"]),
-    help="New replicas go to other racks first, or to other servers only.",
+    help="Spread new replicas across racks if possible, or only across servers.",
 )
 @click.option(
     "--trash-seconds",
     type=click.IntRange(min=0),
-    help="How long what is removed can be restored; 0: not at all.",
+    help="How long removed files stay in the trash; 0 disables the trash.",
 )
 def set_policy(
     path: str, replication: int | None, spread: str | None, trash_seconds: int | None
 ) -> None:
-    """Set the policy of PATH and all below it. For operators only.
+    """Set the policy of PATH and everything below it.
 
-    Files that exist follow a changed replication by and by, except those that were uploaded with a
-    --replication of their own.
+    Existing files gradually adopt a new replication, unless they were uploaded with their own
+    --replication. Requires an operator certificate.
     """
     from filegrid.protocol.wire import values_pb2
 
-    said = {"replication": replication, "trash_seconds": trash_seconds}
-    values: dict[str, Any] = {name: value for name, value in said.items() if value is not None}
+    given = {"replication": replication, "trash_seconds": trash_seconds}
+    values: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if spread is not None:
         values["spread"] = values_pb2.SPREAD_HOST if spread == "host" else values_pb2.SPREAD_RACK
     if not values:
-        raise click.UsageError("name a --replication, a --spread or --trash-seconds")
+        raise click.UsageError("give at least one of --replication, --spread and --trash-seconds")
     with open_grid() as grid:
         grid.set_policy(path, **values)
         note_too_few_servers(grid, replication)
@@ -77,11 +85,14 @@ def set_policy(
 
 @policy.command("unset")
 @_Folder
-@click.option("--replication", is_flag=True, help="What folders above say holds again.")
-@click.option("--spread", is_flag=True, help="What folders above say holds again.")
-@click.option("--trash-seconds", is_flag=True, help="What folders above say holds again.")
+@click.option("--replication", is_flag=True, help="Inherit the replication again.")
+@click.option("--spread", is_flag=True, help="Inherit the spread again.")
+@click.option("--trash-seconds", is_flag=True, help="Inherit the time in the trash again.")
 def unset_policy(path: str, **chosen: bool) -> None:
-    """Remove the policy of PATH, or the named parts of it. For operators only."""
+    """Remove the policy of PATH, or parts of it.
+
+    Requires an operator certificate.
+    """
     with open_grid() as grid:
         grid.set_policy(path, unset=[name for name in _POLICY if chosen[name]] or _POLICY)
 
@@ -91,7 +102,7 @@ def unset_policy(path: str, **chosen: bool) -> None:
 def list_policies(as_json: bool) -> None:
     """List the folders that have policies."""
     with open_grid() as grid:
-        found = [one for one in grid.policies() if _says(asdict(one), _POLICY)]
+        found = [one for one in grid.policies() if _has_any(asdict(one), _POLICY)]
     if as_json:
         print_json([_chosen(asdict(one), ("path", *_POLICY)) for one in found])
         return
@@ -104,25 +115,32 @@ def list_policies(as_json: bool) -> None:
 
 @click.group()
 def quota() -> None:
-    """How much may lie in folders, with all below them."""
+    """Limit the size and file count of folders.
+
+    A quota covers a folder and everything below it.
+    """
 
 
 @quota.command("set")
 @_Folder
 @click.option(
-    "--bytes", "most_bytes", callback=size, metavar="SIZE", help="As 1000000, 500M or 1.5T."
+    "--bytes",
+    "most_bytes",
+    callback=size,
+    metavar="SIZE",
+    help="Maximum total size, such as 1000000, 500M or 1.5T.",
 )
-@click.option("--files", type=click.IntRange(min=0), help="How many files.")
+@click.option("--files", type=click.IntRange(min=0), help="Maximum number of files.")
 def set_quota(path: str, most_bytes: int | None, files: int | None) -> None:
-    """Limit the bytes or files in PATH. For operators only.
+    """Limit the bytes or files in PATH.
 
-    What would pass it is refused with the exit code 8. What is there already stays, also where it
-    is more; what is in the trash does not count.
+    Writes that would exceed the quota fail with exit code 8. Existing files are kept even if they
+    exceed it, and files in the trash do not count. Requires an operator certificate.
     """
-    said = {"quota_bytes": most_bytes, "quota_files": files}
-    values: dict[str, Any] = {name: value for name, value in said.items() if value is not None}
+    given = {"quota_bytes": most_bytes, "quota_files": files}
+    values: dict[str, Any] = {name: value for name, value in given.items() if value is not None}
     if not values:
-        raise click.UsageError("name --bytes, --files or both")
+        raise click.UsageError("give --bytes, --files or both")
     with open_grid() as grid:
         grid.set_policy(path, **values)
 
@@ -130,7 +148,10 @@ def set_quota(path: str, most_bytes: int | None, files: int | None) -> None:
 @quota.command("unset")
 @_Folder
 def unset_quota(path: str) -> None:
-    """Remove the quotas of PATH. For operators only."""
+    """Remove the quotas of PATH.
+
+    Requires an operator certificate.
+    """
     with open_grid() as grid:
         grid.set_policy(path, unset=_QUOTA)
 
@@ -138,9 +159,9 @@ def unset_quota(path: str) -> None:
 @quota.command("ls")
 @as_json
 def list_quotas(as_json: bool) -> None:
-    """List the folders that have quotas, and how much of them is used."""
+    """List the folders that have quotas, and their usage."""
     with open_grid() as grid:
-        found = [one for one in grid.policies() if _says(asdict(one), _QUOTA)]
+        found = [one for one in grid.policies() if _has_any(asdict(one), _QUOTA)]
     if as_json:
         columns = ("path", "used_bytes", "quota_bytes", "used_files", "quota_files")
         print_json([_chosen(asdict(one), columns) for one in found])
@@ -158,7 +179,7 @@ def list_quotas(as_json: bool) -> None:
     table(("used", "of", "files", "of", "path"), rows)
 
 
-def _says(document: dict[str, Any], names: tuple[str, ...]) -> bool:
+def _has_any(document: dict[str, Any], names: tuple[str, ...]) -> bool:
     return any(document[name] is not None for name in names)
 
 

@@ -1,4 +1,4 @@
-"""`filegrid rebuild`: a new grid home from the chunk servers' data alone."""
+"""`filegrid rebuild`: create a new grid home from the chunk servers' data alone."""
 
 from __future__ import annotations
 
@@ -10,10 +10,16 @@ from typing import TYPE_CHECKING
 
 import click
 
-from filegrid.cli.commands.restore import FirstHead, New, Old, start_advice, tell_of_grants
+from filegrid.cli.commands.restore import (
+    first_head_option,
+    new_home_option,
+    old_home_option,
+    start_advice,
+    warn_about_grants,
+)
 from filegrid.cli.common.connection import as_json
 from filegrid.cli.common.output import print_json, shown
-from filegrid.config.schema import expanded
+from filegrid.config.schema import expand_home
 from filegrid.deploy.surviving_state import newest, revoked, scan
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
@@ -23,21 +29,24 @@ if TYPE_CHECKING:
     from filegrid.head.recovery.rebuild import Rebuilt
 
 MAX_SHOWN = 20
-"""Lines about /lost+found; `--json` has all."""
+"""The maximum number of /lost+found paths to print. `--json` lists all."""
 
 
 @click.command()
-@New
-@Old
-@FirstHead
-@click.option("--without-backup", is_flag=True, help="Use the chunks alone.")
+@new_home_option
+@old_home_option
+@first_head_option
+@click.option(
+    "--without-backup", is_flag=True, help="Ignore any metadata backups among the chunks."
+)
 @as_json
 def rebuild(home: Path, old: Path, head: str, without_backup: bool, as_json: bool) -> None:
-    """Build a new grid from a lost grid's chunks, when all heads and backups are lost.
+    """Recover files from chunks alone, as a last resort.
 
-    Chunks say which file they are of. The names are taken from the newest backup that the grid kept
-    in itself, where one is found; whole files that are newer get the path that they were written
-    as, what is not whole goes to /lost+found. This is the best that can be done, not what was.
+    Use this to build a new grid when all heads and backup files are lost. Each chunk records the
+    file that it belongs to. The namespace starts from the newest automatic backup among the chunks,
+    if there is one. Newer complete files get the path under which they were written, and incomplete
+    files go to /lost+found. The result is a best effort and may differ from the lost grid.
     """
     from filegrid.deploy.local_grid import LocalGrid
     from filegrid.deploy.local_setup import make_home
@@ -46,27 +55,27 @@ def rebuild(home: Path, old: Path, head: str, without_backup: bool, as_json: boo
     LocalGrid(old).need_stopped()
     previous_home = PreviousHome.find(old)
     replication = previous_home.shape.settings.get("grid.replication", "3")
-    made: list[_Made] = []
+    made: list[_RebuildOutcome] = []
     make_home(
-        expanded(home).resolve(),
+        expand_home(home).resolve(),
         previous_home.shape,
         previous_home=previous_home,
-        fill=lambda corner: made.append(
+        fill=lambda staging: made.append(
             _rebuild(
                 previous_home,
-                corner,
+                staging,
                 head=head,
                 replication=int(replication),
                 with_backup=not without_backup,
             )
         ),
     )
-    _tell(expanded(home).resolve(), head, made[0], as_json=as_json)
-    tell_of_grants(previous_home)
+    _print_outcome(expand_home(home).resolve(), head, made[0], as_json=as_json)
+    warn_about_grants(previous_home)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class _Made:
+class _RebuildOutcome:
     rebuilt: Rebuilt
     backup: BackupHeader | None
     lineage: int
@@ -74,7 +83,7 @@ class _Made:
     damaged: int
 
 
-def _tell(home: Path, head: str, made: _Made, *, as_json: bool) -> None:
+def _print_outcome(home: Path, head: str, made: _RebuildOutcome, *, as_json: bool) -> None:
     header = made.backup
     if as_json:
         backup = header and {
@@ -86,30 +95,34 @@ def _tell(home: Path, head: str, made: _Made, *, as_json: bool) -> None:
         counts = {"chunks": made.chunks, "damaged_chunks": made.damaged, "lineage": made.lineage}
         print_json({"best_effort": True, **asdict(made.rebuilt), **counts, "backup": backup})
         return
-    click.echo(f"{made.chunks} chunks were found, {made.damaged} of them damaged.")
+    click.echo(f"Found {counted(made.chunks, 'chunk')}, {made.damaged} of them damaged.")
     if header is None:
         click.echo("No backup was found among them.")
     else:
-        click.echo(f"The newest backup among them has {header.files} files.")
-        click.echo(f"Of {made.rebuilt.lacking} of these, chunks are not there.")
-    click.echo(f"{made.rebuilt.found} files were made of chunks that no backup knows.")
-    click.echo(f"{len(made.rebuilt.lost)} versions of files went to /lost+found.")
+        click.echo(f"The newest backup among them has {counted(header.files, 'file')}.")
+        click.echo(f"Chunks are missing for {made.rebuilt.lacking} of those files.")
+    click.echo(
+        f"Recovered {counted(made.rebuilt.found, 'file')} from chunks that are in no backup."
+    )
+    click.echo(f"Put {counted(len(made.rebuilt.lost), 'file version')} in /lost+found.")
     for path in made.rebuilt.lost[:MAX_SHOWN]:
         click.echo(f"  {shown(path)}")
     if len(made.rebuilt.lost) > MAX_SHOWN:
         click.echo("  ...")
     click.echo(
-        "Permissions and times are those with which files were stored."
-        " Of links, empty files and later changes chunks know nothing."
+        "Recovered files have the permissions and times with which they were stored. Chunks do "
+        "not record links, empty files or later changes."
     )
-    click.echo(f"This is the best effort, in lineage {made.lineage}: look through it.")
+    click.echo(
+        f"The new grid has lineage {made.lineage}. Recovery is a best effort, so review the files."
+    )
     click.echo(f"Start {start_advice(home, head)}")
 
 
 def _rebuild(
     previous_home: PreviousHome, home: Path, *, head: str, replication: int, with_backup: bool
-) -> _Made:
-    """Scan what the new home has inherited, and make its first head's data of it."""
+) -> _RebuildOutcome:
+    """Scan the chunks in the new home, and build the first head's data folder from them."""
     from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
     from filegrid.head.recovery.rebuild import begin_anew, rebuild
     from filegrid.head.recovery.salvage import Salvage
@@ -152,7 +165,7 @@ def _rebuild(
         revoked(previous_home.chunk_folders(home)),
         [*previous_home.nodes, head],
     )
-    return _Made(
+    return _RebuildOutcome(
         rebuilt=rebuilt[0],
         backup=header,
         lineage=birth.lineage,

@@ -1,4 +1,4 @@
-"""`filegrid restore`: a new grid home from a backup and the chunk servers' data."""
+"""`filegrid restore`: create a new grid home from a backup and the chunk servers' data."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ import click
 
 from filegrid.cli.commands.ls import local_time
 from filegrid.cli.common.output import note
-from filegrid.config.schema import expanded
+from filegrid.config.schema import expand_home
 from filegrid.deploy.surviving_state import Found, history, newest, revoked, scan, survivors
 from filegrid.errors import NoSuchPath, NotPermitted, WrongGrid
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
@@ -24,33 +24,33 @@ from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS, verify
 if TYPE_CHECKING:
     from filegrid.deploy.previous_home import PreviousHome
 
-New = click.option(
+new_home_option = click.option(
     "--home",
     required=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="The new grid's folder; it must not exist, or be empty.",
+    help="The new grid's home folder. It must be empty or not exist.",
 )
-Old = click.option(
+old_home_option = click.option(
     "--chunk-data",
     "old",
     required=True,
     type=click.Path(file_okay=False, path_type=Path),
-    help="The lost grid's folder; nothing in it is changed.",
+    help="The lost grid's home folder. It is not modified.",
 )
 
 FIRST_HEAD = "head-1"
-"""Made of the backup; the other heads learn all from it."""
+"""The head that is restored from the backup. The other heads replicate from it."""
 
 
 def _head_name(ctx: click.Context, parameter: click.Parameter, name: str) -> str:
     from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN
 
     if not re.fullmatch(NAME_PATTERN, name):
-        raise click.BadParameter(f"the name of a head has {NAME_ALLOWED}")
+        raise click.BadParameter(f"expected {NAME_ALLOWED}")
     return name
 
 
-FirstHead = click.option(
+first_head_option = click.option(
     "--head",
     default=FIRST_HEAD,
     callback=_head_name,
@@ -71,67 +71,71 @@ def start_advice(home: Path, head: str) -> str:
 
 @click.command()
 @click.argument("file", required=False, type=click.Path(dir_okay=False, path_type=Path))
-@New
-@Old
-@FirstHead
+@new_home_option
+@old_home_option
+@first_head_option
 def restore(file: Path | None, home: Path, old: Path, head: str) -> None:
-    """Build a new grid from a backup in FILE and a lost grid's chunks.
+    """Recover a grid from a metadata backup and its chunks.
 
-    Without FILE the names are the newest that can be found: those of a head whose data is there, or
-    of a backup that the grid kept on its own chunk servers. Start the new home with 'filegrid up'.
-    Chunks that were written later are kept until 'filegrid discard-unknown'.
+    Builds a new grid from the backup in FILE and the lost grid's chunk data. Without FILE, it uses
+    the newest metadata it can find: a surviving head's data, or an automatic backup on the chunk
+    servers.
+
+    Start the new grid with 'filegrid up'. Chunks written after the backup are kept until you run
+    'filegrid discard-unknown'.
     """
     from filegrid.deploy.local_grid import LocalGrid
     from filegrid.deploy.local_setup import make_home
     from filegrid.deploy.previous_home import PreviousHome
 
-    home = expanded(home).resolve()
+    home = expand_home(home).resolve()
     with ExitStack() as stack:
-        backup = _given(file, stack) if file is not None else None
+        backup = _open_backup(file, stack) if file is not None else None
         LocalGrid(old).need_stopped()
         previous_home = PreviousHome.find(old)
         if backup is not None and backup[0].grid_id != previous_home.grid_id:
             raise WrongGrid(
-                f"a backup of grid {backup[0].grid_id}, and {old} is of {previous_home.grid_id}",
+                f"the backup is of grid {backup[0].grid_id}, but {old} belongs to grid "
+                f"{previous_home.grid_id}",
                 str(file),
             )
         made: list[tuple[BackupHeader, int]] = []
 
-        def fill(corner: Path) -> None:
-            nodes = corner / "nodes"
-            with TemporaryDirectory(dir=corner) as scratch:
-                used = backup or _newest(previous_home, corner, Path(scratch))
-                made.append((used[0], _begin(nodes / head, used, previous_home, corner)))
+        def fill(staging: Path) -> None:
+            nodes = staging / "nodes"
+            with TemporaryDirectory(dir=staging) as scratch:
+                used = backup or _newest(previous_home, staging, Path(scratch))
+                made.append((used[0], _create_head(nodes / head, used, previous_home, staging)))
 
         make_home(home, previous_home.shape, previous_home=previous_home, fill=fill)
     header, lineage = made[0]
     click.echo(
-        f"{home}: {header.files} files as of log entry {header.index},"
-        f" {local_time(header.made_ms / 1000)}, lineage {lineage};"
-        f" start {start_advice(home, head)}"
+        f"{home}: restored {counted(header.files, 'file')} as of log entry {header.index} "
+        f"({local_time(header.made_ms / 1000)}) in lineage {lineage}; start "
+        f"{start_advice(home, head)}"
     )
-    tell_of_grants(previous_home)
+    warn_about_grants(previous_home)
 
 
-def tell_of_grants(previous_home: PreviousHome) -> None:
-    """Some may be lost, and some that were taken away may be back."""
+def warn_about_grants(previous_home: PreviousHome) -> None:
+    """Warn that recent grants may be lost, and that removed ones may be back."""
     if previous_home.had_grants:
         note(
-            "People had rights of their own in this grid, and the last changes of these may be"
-            " lost: look through 'filegrid grant ls'. Where it has none but that of '-', operators"
-            " alone may do anything until they grant it anew."
+            "This grid used grants, and the latest changes to them may be lost. Review "
+            "'filegrid grant ls'. If it lists only a grant for '-', only operators have "
+            "access until they grant permissions again."
         )
 
 
-def _given(file: Path, stack: ExitStack) -> Found:
+def _open_backup(file: Path, stack: ExitStack) -> Found:
     read = reader(stack.enter_context(_opened(file)))
     return verify(read, str(file)), read
 
 
 def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
-    """Of what the heads know that are there, and of the backups that the chunk servers have.
+    """Return the newest metadata among the surviving heads and the backups on the chunk servers.
 
-    :raises NoSuchPath: where there is neither.
+    :raises NoSuchPath: if there is none.
     """
     from filegrid.head.recovery.salvage import Salvage
 
@@ -144,15 +148,15 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
         found.append(kept)
     if not found:
         raise NoSuchPath(
-            "holds no head's data, and no backup that the grid kept in itself",
+            "found neither a head's data nor an automatic backup",
             str(previous_home.folder),
-            advice="make the names of what the chunks tell: filegrid rebuild",
+            advice="run 'filegrid rebuild' to recover files from the chunks alone",
         )
     return max(found, key=lambda one: history(one[0]))
 
 
-def _begin(folder: Path, backup: Found, previous_home: PreviousHome, home: Path) -> int:
-    """Make a head's data of a backup; returns its lineage."""
+def _create_head(folder: Path, backup: Found, previous_home: PreviousHome, home: Path) -> int:
+    """Create a head's data folder from a backup, and return the new lineage."""
     from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
     from filegrid.storage.disk import RealDisk
 
@@ -179,7 +183,7 @@ def _begin(folder: Path, backup: Found, previous_home: PreviousHome, home: Path)
 
 
 def reader(file: BinaryIO) -> Callable[[int, int], bytes]:
-    """Reads so many bytes from an offset on."""
+    """Return a function that reads `length` bytes of `file` at `offset`."""
 
     def read(length: int, offset: int) -> bytes:
         file.seek(offset)
@@ -192,6 +196,6 @@ def _opened(path: Path) -> BinaryIO:
     try:
         return path.open("rb")
     except FileNotFoundError:
-        raise NoSuchPath("there is no such backup", str(path)) from None
+        raise NoSuchPath("no such backup file", str(path)) from None
     except OSError as error:
-        raise NotPermitted(f"cannot be read: {error.strerror}", str(path)) from None
+        raise NotPermitted(f"cannot read the file ({error.strerror})", str(path)) from None

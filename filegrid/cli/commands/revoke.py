@@ -1,4 +1,4 @@
-"""`filegrid ca revoke`: a certificate that opens nothing any more."""
+"""`filegrid ca revoke`: revoke certificates."""
 
 from __future__ import annotations
 
@@ -17,34 +17,38 @@ from filegrid.cli.common.output import Invocation, note
 @click.option(
     "--home",
     type=click.Path(file_okay=False, path_type=Path),
-    help="The grid's folder, where the authority is on this machine; it notes the revocation, and"
-    " operator.toml there is the default of --grid.",
+    help="The home folder with the certificate authority, which records the revocation. --grid "
+    "then defaults to HOME/operator.toml.",
 )
 @click.option(
     "--lose-server",
     is_flag=True,
-    help="Also of a chunk server that was not drained: what only it holds is lost.",
+    help="Revoke a chunk server even if it is not drained. Data that only it holds is lost.",
 )
 def revoke(name: str, home: Path | None, lose_server: bool) -> None:
-    """Let the certificates of NAME open nothing any more.
+    """Revoke all certificates of NAME.
 
-    Within seconds no node answers them, and their connections are closed. One that is issued
-    afterwards for the same NAME opens again. Needs an operator's certificate, of another name.
+    Within seconds, all nodes reject the certificates and close their connections. A certificate
+    issued later for the same NAME is valid. Requires an operator certificate with a different name.
     """
-    from filegrid.client.tools.enrollment import revoke as end_certificates
+    from filegrid.client.tools.enrollment import revoke as revoke_certificates
 
     authority = find_authority(home, click.get_current_context().ensure_object(Invocation))
     with open_grid() as grid:
         revoked = grid.runner.run(
-            lambda: end_certificates(
+            lambda: revoke_certificates(
                 grid.client, name, authority=authority, lose_server=lose_server
             )
         )
         has_key = any(key.name == name for key in grid.runner.run(grid.client.accounts.keys))
-    # Certificates know whole seconds: what is issued once we have ended is surely later.
+    # Certificate times have a resolution of one second. Wait, so that a certificate issued after
+    # this command is newer than the revocation.
     time.sleep(1 - time.time() % 1)
-    click.echo(f"{name}: its certificates open nothing any more")
+    click.echo(f"{name}: all certificates are revoked")
     if has_key:
-        note(f"{name} has a key as well, which is good: end it with 'filegrid key remove {name}'")
+        note(
+            f"{name} also has an access key, which is still valid; revoke it with 'filegrid key "
+            f"remove {name}'"
+        )
     elif not revoked.was_seen:
-        note(f"nobody called {name} is known here: is it spelt so? See 'filegrid ca list'")
+        note(f"no certificate named {name} is known; check the spelling with 'filegrid ca list'")

@@ -1,4 +1,4 @@
-"""`filegrid share`: links for people without an account."""
+"""`filegrid share`: manage share links for people without an account."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ WEB_URL = "FILEGRID_WEB_URL"
 
 
 class _Share(click.Group):
-    """A path begins with a slash, and no command does: so `add` can be left out."""
+    """A group whose default subcommand is `add`. A path starts with a slash, so it is
+    unambiguous.
+    """
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -28,9 +30,9 @@ class _Share(click.Group):
 
 @click.group(cls=_Share, context_settings={"ignore_unknown_options": True})
 def share() -> None:
-    """Links to files and folders, for people without an account.
+    """Manage share links for people without an account.
 
-    'filegrid share PATH' makes one: it is short for 'filegrid share add PATH'.
+    'filegrid share PATH' is short for 'filegrid share add PATH'.
     """
 
 
@@ -43,15 +45,20 @@ def share() -> None:
     show_default=True,
     callback=duration,
     metavar="TIME",
-    help="How long it can be used: 30m, 12h, 30d.",
+    help="How long the link is valid, such as 30m, 12h or 30d.",
 )
-@click.option("--upload", is_flag=True, help="Let people add files to the folder, and see nothing.")
+@click.option(
+    "--upload",
+    is_flag=True,
+    help="Let people upload files to the folder without seeing its contents.",
+)
 @as_json
 def add(path: str, lasts_seconds: float, upload: bool, as_json: bool) -> None:
-    """Make a link to PATH, and print it: this once, as the grid does not keep it.
+    """Create a share link to PATH and print it.
 
-    Whoever has it can read the file, or the folder with all below it, in a browser or with curl.
-    The gateway's address is that of $FILEGRID_WEB_URL, or of the web.env beside the configuration.
+    The link is shown only once, because the grid does not store it. Anyone who has it can read the
+    file, or the folder and everything below it, with a browser or curl. The gateway's address is
+    taken from $FILEGRID_WEB_URL, or from web.env next to the configuration file.
     """
     with open_grid() as grid:
         made = grid.share(path, expires_seconds=lasts_seconds, upload=upload)
@@ -61,13 +68,13 @@ def add(path: str, lasts_seconds: float, upload: bool, as_json: bool) -> None:
         return
     click.echo(f"{gateway}{made.link}")
     if not gateway:
-        note(f"note: put the address of a gateway before it, or set {WEB_URL}")
+        note(f"note: prefix the link with a gateway's address, or set {WEB_URL}")
 
 
 @share.command()
 @as_json
 def ls(as_json: bool) -> None:
-    """List the links that you made or can end; those that have ended are not kept."""
+    """List the active links that you created or can revoke."""
     with open_grid() as grid:
         found = grid.shares()
     if as_json:
@@ -77,19 +84,22 @@ def ls(as_json: bool) -> None:
         (one.id, one.level, local_time(one.expires), one.made_by, shown(one.path) or "in the trash")
         for one in found
     ]
-    table(("id", "level", "ends", "made by", "path"), rows)
+    table(("id", "level", "ends", "created by", "path"), rows)
 
 
 @share.command()
 @click.argument("share_id", metavar="ID")
 def remove(share_id: str) -> None:
-    """Let the link with this ID, of 'share ls', open nothing any more."""
+    """Revoke a share link.
+
+    'filegrid share ls' shows the ID of each link.
+    """
     with open_grid() as grid:
         grid.remove_share(share_id)
 
 
 def find_gateway() -> str:
-    """The address of one; empty where none is known."""
+    """Return the URL of a gateway, or an empty string if none is known."""
     invocation = Invocation.current()
     known = {**read_environment(invocation.config_file().parent), **os.environ}
     return known.get(WEB_URL, "").rstrip("/")

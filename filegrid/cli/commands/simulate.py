@@ -1,4 +1,4 @@
-"""`filegrid simulate`: whole grids in this process, from seeds, and what breaks their promises."""
+"""`filegrid simulate`: run deterministic simulations with fault injection."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.faults.scenario import Scenario
 
 BROKEN = 1
-"""The exit code where a promise was broken."""
+"""The exit code if an invariant is violated."""
 
 SECONDS_PER_MINUTE = 60.0
 
@@ -33,7 +33,7 @@ _NOT_REPEATED = ("seeds", "strikes", "jobs", "shrinks", "shrink_seconds", "as_js
 
 
 class Seeds(click.ParamType):  # type: ignore[type-arg]  # generic only since click 8.3
-    """``7`` or ``1-200``."""
+    """A seed or a range of seeds: ``7`` or ``1-200``."""
 
     name = "A-B"
 
@@ -46,7 +46,7 @@ class Seeds(click.ParamType):  # type: ignore[type-arg]  # generic only since cl
         except ValueError:
             self.fail(f"{value} is neither a number nor a range such as 1-200", param, ctx)
         if not found:
-            self.fail(f"{value} is empty", param, ctx)
+            self.fail(f"the range {value} is empty", param, ctx)
         return found
 
 
@@ -59,7 +59,9 @@ def fault_names(
         return None
     names = tuple(name for name in value.split(",") if name)
     if unknown := [name for name in names if name not in FAULTS]:
-        raise click.BadParameter(f"{', '.join(unknown)}; there are {', '.join(FAULTS)}")
+        raise click.BadParameter(
+            f"unknown fault {', '.join(unknown)}; choose from {', '.join(FAULTS)}"
+        )
     return names
 
 
@@ -69,33 +71,37 @@ def numbers(ctx: click.Context, param: click.Parameter, value: str | None) -> fr
     try:
         return frozenset(int(number) for number in value.split(",") if number)
     except ValueError:
-        raise click.BadParameter(f"{value} is no list of numbers") from None
+        raise click.BadParameter(f"{value} is not a comma-separated list of numbers") from None
 
 
 @click.command()
 @click.option("--seed", "--seeds", "seeds", type=Seeds(), default="1-20", show_default=True,
-              help="One run, or one for each of these.")  # fmt: skip
+              help="A seed or a range of seeds, with one run for each.")  # fmt: skip
 @click.option("--minutes", type=click.FloatRange(min=0.05), default=10.0, show_default=True,
-              help="Simulated, of faults; then comes the calm in which all must heal.")  # fmt: skip
-@click.option("--hours", type=click.FloatRange(min=0.001), help="Instead of --minutes.")
+              help="Simulated minutes of faults. A fault-free recovery phase follows.")  # fmt: skip
+@click.option(
+    "--hours",
+    type=click.FloatRange(min=0.001),
+    help="Simulated hours of faults, instead of --minutes.",
+)
 @click.option("--heads", type=click.IntRange(1, 9), default=3, show_default=True)
 @click.option("--health", type=click.IntRange(0, 9), default=3, show_default=True)
 @click.option("--chunk-servers", type=click.IntRange(3, 100), default=5, show_default=True)
 @click.option("--disks", type=click.IntRange(1, 9), default=1, show_default=True,
-              help="Of each chunk server.")  # fmt: skip
+              help="Disks per chunk server.")  # fmt: skip
 @click.option("--racks", type=click.IntRange(1, 100), default=3, show_default=True)
 @click.option("--replication", type=click.IntRange(1, 9), default=3, show_default=True)
 @click.option("--clients", type=click.IntRange(1, 64), default=4, show_default=True)
 @click.option("--vary", "varied", is_flag=True,
-              help="All these numbers as each seed draws them.")  # fmt: skip
+              help="Derive the grid's size and replication from each seed.")  # fmt: skip
 @click.option("--faults", callback=fault_names, metavar="NAME,NAME",
-              help="Only strikes of these kinds.")  # fmt: skip
+              help="Inject only these kinds of fault.")  # fmt: skip
 @click.option("--only", "strikes", callback=numbers, metavar="N,N",
-              help="Only the strikes with these numbers, to repeat what was shrunk.")  # fmt: skip
+              help="Inject only the faults with these numbers, to repeat a shrunk run.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 256), default=os.cpu_count() or 1,
-              help="Runs at the same time.  [default: one for each processor]")  # fmt: skip
+              help="Number of parallel runs.  [default: one per processor]")  # fmt: skip
 @click.option("--shrink/--no-shrink", "shrinks", default=True, show_default=True,
-              help="Look for fewer strikes that break the same promise.")  # fmt: skip
+              help="Search for fewer faults that violate the same invariant.")  # fmt: skip
 @click.option("--shrink-seconds", type=click.FloatRange(0, 86_400), default=300.0,
               show_default=True, help="Time limit for shrinking, in real seconds.")  # fmt: skip
 @as_json
@@ -115,18 +121,19 @@ def simulate(
     as_json: bool,
     **sizes: Any,
 ) -> None:
-    """Run whole grids in simulated time, break them, and see whether they keep their promises.
+    """Test simulated grids under random faults.
 
-    The nodes and the clients are the real ones; clock, network, disks and chance are simulated, and
-    all of a run follows from its seed. Machines crash, pause and lose their disks, the network
-    splits, clocks differ; then everything is mended, and must heal. Ends with 1, and with the line
-    that repeats it, at the first promise that is broken.
+    The nodes and clients run their real code, but the clock, network, disks and random numbers are
+    simulated, so a run is fully determined by its seed. Machines crash, pause and lose disks, the
+    network partitions, and clocks drift. Then the faults stop and the grid must recover.
+
+    At the first violated invariant, the command prints how to repeat the run and exits with 1.
     """
     from filegrid.simulation.faults.scenario import FAULTS, Scenario
 
     given = [f"--{name.replace('_', '-')}" for name in sizes if _is_given(ctx, name)]
     if varied and given:
-        raise click.UsageError(f"--vary draws what {given[0]} says: give one of them")
+        raise click.UsageError(f"--vary and {given[0]} cannot be used together")
     minutes = 60 * hours if hours is not None else minutes
     scenario = Scenario(
         seconds=minutes * SECONDS_PER_MINUTE,
@@ -149,7 +156,7 @@ def simulate(
     few = sorted(strikes) if strikes is not None else None
     if broken is not None and not as_json:
         click.echo("\n".join(broken.told))
-        click.echo(f"broken: {broken.promise}\n{broken.detail}")
+        click.echo(f"invariant violated: {broken.promise}\n{broken.detail}")
     if broken is not None and shrinks:
         few = shrunk(scenario, broken, shrink_seconds)
     again = repeat_line(ctx, broken.seed, few) if broken is not None else ""
@@ -164,7 +171,7 @@ def simulate(
 
 @contextmanager
 def running(scenario: Scenario, seeds: Sequence[int], jobs: int) -> Iterator[Iterator[Result]]:
-    """The results, in the order of the seeds; of several seeds in processes of their own."""
+    """Yield an iterator over the results in seed order. Multiple seeds run in worker processes."""
     if len(seeds) == 1:
         yield (run(scenario, seed) for seed in seeds)
         return
@@ -177,7 +184,7 @@ def run(scenario: Scenario, seed: int) -> Result:
 
     from filegrid.simulation.campaign import Campaign
 
-    # Nodes that are struck say so at length, which is of no interest here.
+    # Discard the nodes' logs, which the injected faults fill with errors.
     globalLogBeginner.beginLoggingTo([], redirectStandardIO=False, discardBuffer=True)
     return Campaign(scenario, seed).run()
 
@@ -203,7 +210,7 @@ def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int
             raise TimeoutError
         note(f"shrinking: trying {len(numbers)} of {len(best)} faults, {seconds_left:.0f} s left")
         trial = replace(scenario, strikes=frozenset(numbers))
-        if broken_promise(trial, broken.seed, seconds_left) != broken.promise:
+        if violated_invariant(trial, broken.seed, seconds_left) != broken.promise:
             return False
         best, is_subset = list(numbers), True
         return True
@@ -217,7 +224,7 @@ def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int
     return best if is_subset else None
 
 
-def broken_promise(scenario: Scenario, seed: int, timeout_seconds: float) -> str:
+def violated_invariant(scenario: Scenario, seed: int, timeout_seconds: float) -> str:
     """Run a seed in a child process, which can be stopped midway and frees all memory on exit.
 
     :returns: the invariant that the run broke; empty if there is none or the child crashed.
@@ -225,7 +232,7 @@ def broken_promise(scenario: Scenario, seed: int, timeout_seconds: float) -> str
     """
     context = get_context("fork")
     reader, writer = context.Pipe(duplex=False)
-    child = context.Process(target=_send_promise, args=(scenario, seed, writer), daemon=True)
+    child = context.Process(target=_send_violation, args=(scenario, seed, writer), daemon=True)
     with reader:
         with writer:
             child.start()
@@ -240,7 +247,7 @@ def broken_promise(scenario: Scenario, seed: int, timeout_seconds: float) -> str
             child.join()
 
 
-def _send_promise(scenario: Scenario, seed: int, writer: Connection) -> None:
+def _send_violation(scenario: Scenario, seed: int, writer: Connection) -> None:
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent handles Ctrl-C
     writer.send(run(scenario, seed).promise)
 
@@ -252,14 +259,14 @@ def result_line(scenario: Scenario, result: Result) -> str:
         sizes = one.heads, one.health, one.chunk_servers, one.racks, one.replication, one.clients
         of = " of {}+{} heads, {} servers, {} racks, {} replicas, {} clients".format(*sizes)
     return (
-        f"seed {result.seed}{of}: {'ok' if result.ok else 'BROKEN'}, {result.operations} operations"
-        f" ({result.refused} refused, {result.unknown} unknown), {strikes} strikes,"
-        f" longest wait {result.longest_pause_seconds:.1f} s"
+        f"seed {result.seed}{of}: {'ok' if result.ok else 'BROKEN'}, {result.operations} "
+        f"operations ({result.refused} refused, {result.unknown} unknown), {strikes} faults, "
+        f"longest wait {result.longest_pause_seconds:.1f} s"
     )
 
 
 def repeat_line(ctx: click.Context, seed: int, strikes: Sequence[int] | None) -> str:
-    """The command that runs this seed, with these strikes, again."""
+    """Return the command line that repeats this seed with these faults."""
     words = ["filegrid", "simulate", "--seed", str(seed)]
     for param in ctx.command.params:
         name = str(param.name)

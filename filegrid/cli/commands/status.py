@@ -1,4 +1,4 @@
-"""`filegrid status` and `filegrid fsck`: how the grid is."""
+"""`filegrid status` and `filegrid fsck`: report the health of the grid and its files."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ _SERVER_TITLES = (
     *("used", "free", "chunks", "cpu", "verified"),
 )
 
-LOOK_SECONDS = 2.0
-"""Between two looks of who watches: as often as chunk servers tell of themselves, or so."""
+POLL_SECONDS = 2.0
+"""The refresh interval of --watch, which is about how often chunk servers report their usage."""
 
 DAMAGED = 1
-"""fsck's exit code where nothing is lost and something is not as it should be."""
+"""The exit code of fsck if there are problems but no data is lost."""
 
 
 @click.command()
-@click.option("--watch", is_flag=True, help="Show it again every 2 s, until Ctrl-C.")
+@click.option("--watch", is_flag=True, help="Refresh every 2 s until Ctrl-C.")
 @as_json
 @click.pass_context
 def status(ctx: click.Context, watch: bool, as_json: bool) -> None:
-    """Show the state of the grid. With no leader, the exit code is 5.
+    """Show the health of the grid and its nodes.
 
-    With --watch and --json each state is one line.
+    The exit code is 5 if there is no leader. With --watch and --json, each update is one line.
     """
     with open_grid() as grid:
         if watch:
@@ -56,30 +56,30 @@ def status(ctx: click.Context, watch: bool, as_json: bool) -> None:
 
 
 def _watch(grid: Grid, as_json: bool) -> None:
-    """Until Ctrl-C."""
-    for state in looks(grid):
+    """Print the status repeatedly until Ctrl-C."""
+    for state in poll_status(grid):
         if isinstance(state, Unavailable):
             note(error_line(state))
         elif as_json:
             click.echo(json.dumps(state))
         else:
-            click.clear()  # on a terminal alone
+            click.clear()  # does nothing unless the output is a terminal
             show_status(state)
         sys.stdout.flush()
 
 
-def looks(grid: Grid) -> Iterator[dict[str, Any] | Unavailable]:
-    """The state of the grid, again and again; also while it cannot be reached."""
+def poll_status(grid: Grid) -> Iterator[dict[str, Any] | Unavailable]:
+    """Yield the grid's status periodically, or the error while the grid is unreachable."""
     while True:
         try:
             yield grid.status()
         except Unavailable as error:
             yield error
-        time.sleep(LOOK_SECONDS)
+        time.sleep(POLL_SECONDS)
 
 
 def show_status(state: dict[str, Any]) -> None:
-    leader = state["leader"] or "none: no changes are possible now"
+    leader = state["leader"] or "none (no changes are possible)"
     chunks = state["chunks"]
     click.echo(f"grid    {state['grid_id']}")
     click.echo(f"leader  {leader}, epoch {state['epoch']}")
@@ -94,10 +94,10 @@ def show_status(state: dict[str, Any]) -> None:
     ]
     counts = ", ".join([f"{chunks['healthy']} healthy", *others])
     click.echo(f"chunks  {chunks['total']}: {counts}")
-    click.echo(f"rights  {rights_line(state['rights'])}")
+    click.echo(f"rights  {permissions_line(state['rights'])}")
     click.echo(f"release {releases(state)}")
     for one in state["upgrade"]["waits_for"]:
-        click.echo(f"        the upgrade waits for {one['head']}: {one['reason']}")
+        click.echo(f"        the upgrade is waiting for {one['head']}: {one['reason']}")
     if state["backups"]["interval_seconds"]:
         click.echo(f"backups {backup_line(state['backups'])}")
     for work in state["work"]:
@@ -125,44 +125,44 @@ def show_status(state: dict[str, Any]) -> None:
         )
 
 
-def rights_line(rights: dict[str, Any]) -> str:
-    """Who may do what, in short."""
+def permissions_line(rights: dict[str, Any]) -> str:
+    """Summarize the grid's permissions."""
     if rights["open"]:
-        return "everybody may do everything: nothing is granted"
-    return f"{rights['grants']} granted, see 'filegrid grant ls'"
+        return "no grants, so every user has full access"
+    return f"{counted(rights['grants'], 'grant')}; see 'filegrid grant ls'"
 
 
 def releases(state: dict[str, Any]) -> str:
-    """What the nodes run; by name where it is not the same everywhere."""
+    """Describe the releases that the nodes run, naming the nodes if the releases differ."""
     nodes: dict[str, list[str]] = {}
     for one in [*state["heads"], *state["health"], *state["chunk_servers"]]:
         if one["release"]:
             nodes.setdefault(one["release"], []).append(one["name"])
     if not nodes:
-        return "not told: the leading head runs 0.1.0" if state["leader"] else "not known now"
+        return "not reported (the leader runs 0.1.0)" if state["leader"] else "unknown"
     if len(nodes) == 1:
         return "".join(nodes)
     return "; ".join(f"{release}: {', '.join(names)}" for release, names in sorted(nodes.items()))
 
 
 def backup_line(backups: dict[str, Any]) -> str:
-    """How it stands with the copies of the metadata that the grid keeps in itself."""
+    """Summarize the automatic metadata backups."""
     if not backups["kept"]:
-        return f"none kept in the grid yet, one every {backups['interval_seconds']} s"
+        return f"none yet; one is made every {backups['interval_seconds']} s"
     size = human_bytes(backups["last_bytes"])
-    return f"{backups['kept']} kept in the grid, the last of {local_time(backups['last'])}, {size}"
+    return f"{backups['kept']} kept; the latest is from {local_time(backups['last'])} ({size})"
 
 
 def work_line(work: dict[str, Any]) -> str:
-    """What goes on by itself, and how far it is."""
+    """Describe the progress of a background task."""
     what = f"{work['kind']} of {work['server']}" if work["server"] else work["kind"]
     left = f"{human_bytes(work['bytes_left'])} left"
     if work["chunks_left"]:
-        left = f"{work['chunks_left']} chunks, {left}"
+        left = f"{counted(work['chunks_left'], 'chunk')}, {left}"
     if work["waits_for"]:
-        left += f", waits: {work['waits_for']}"
+        left += f"; waiting: {work['waits_for']}"
     elif work["seconds_left"] and work["seconds_left"] >= 1:
-        left += f", some {timedelta(seconds=round(work['seconds_left']))} at most speed"
+        left += f", about {timedelta(seconds=round(work['seconds_left']))} at full speed"
     return f"{what}: {left}"
 
 
@@ -190,10 +190,10 @@ def server_row(server: dict[str, Any]) -> tuple[str, ...]:
 
 
 def verified(server: dict[str, Any]) -> str:
-    """Since when all of a chunk server's replicas were read back, or how many were not yet."""
+    """Describe a server's scrub progress: its oldest verification, or its unverified replicas."""
     scrub = server["scrub"]
     if scrub["never_verified"]:
-        return f"{scrub['never_verified']} not yet"
+        return f"{scrub['never_verified']} pending"
     return f"since {local_time(scrub['oldest_verified'])}" if scrub["oldest_verified"] else "-"
 
 
@@ -206,15 +206,17 @@ def table(titles: tuple[str, ...], rows: Sequence[tuple[str, ...]]) -> None:
 
 @click.command()
 @click.argument("path", callback=grid_paths, default="/")
-@click.option("--verify", is_flag=True, help="Have every replica read and compared.")
+@click.option("--verify", is_flag=True, help="Read every replica and verify its digest.")
 @as_json
 @click.pass_context
 def fsck(ctx: click.Context, path: str, verify: bool, as_json: bool) -> None:
-    """List chunks of PATH and below that are under-replicated, missing or corrupt.
+    """Check files for missing or corrupt replicas.
 
-    The exit code is 0 only where all is well: 6 where something is missing or corrupt, 1 where
-    replicas are too few or cannot be reached. Corrupt replicas that --verify finds are made anew
-    by the grid. What is in the trash it leaves to scrubbing.
+    Lists the under-replicated, missing and corrupt chunks at or below PATH. The grid replaces any
+    corrupt replicas that --verify finds. --verify skips files in the trash, which scrubbing covers.
+
+    The exit code is 0 if there are no problems, 6 if data is missing or corrupt, and 1 if replicas
+    are too few or unreachable.
     """
     from filegrid.client.tools.fsck import Checker
 
@@ -264,11 +266,11 @@ def fsck_document(summary: Summary, findings: list[Finding], ok: bool) -> dict[s
 
 
 def show_summary(summary: Summary, ok: bool, verify: bool) -> None:
-    looked_at = f"{summary.files} files, {summary.chunks} chunks"
+    looked_at = f"{counted(summary.files, 'file')}, {counted(summary.chunks, 'chunk')}"
     if verify:
-        looked_at += f", {summary.replicas} replicas read"
+        looked_at += f", {counted(summary.replicas, 'replica')} read"
     if summary.incomplete:
-        note("warning: some chunk servers have not told yet what they hold")
+        note("warning: some chunk servers have not reported their chunks yet")
     troubles = ", ".join(
         f"{count} {trouble.value.replace('_', '-')}" for trouble, count in summary.troubles.items()
     )

@@ -1,4 +1,4 @@
-"""`filegrid sync`."""
+"""`filegrid sync`: synchronize a local folder and a grid folder."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("source", type=Place())
 @click.argument("target", type=Place())
-@click.option("--delete", is_flag=True, help="Remove from TARGET what SOURCE does not have.")
+@click.option("--delete", is_flag=True, help="Delete files in TARGET that are not in SOURCE.")
 @click.option(
     "--max-delete",
     metavar="NUM",
@@ -33,20 +33,22 @@ if TYPE_CHECKING:
     type=Place(),
     help="Keep replaced and deleted files in DIR. A relative DIR starts at TARGET.",
 )
-@click.option("-n", "--dry-run", is_flag=True, help="Change nothing; print what would be done.")
+@click.option(
+    "-n", "--dry-run", is_flag=True, help="Print what would be done without changing anything."
+)
 @click.option(
     "-c",
     "--checksum",
     is_flag=True,
-    help="Compare the bytes of files by their digests, not only length and time.",
+    help="Compare files by digest, not only by size and time.",
 )
 @click.option(
     "--exclude",
     metavar="PATTERN",
     multiple=True,
-    help="Leave out what is called so: *.tmp, cache/, /build, doc/*.ps. May be repeated.",
+    help="Skip paths that match PATTERN, such as *.tmp, cache/, /build or doc/*.ps. Repeatable.",
 )
-@click.option("-v", "--verbose", is_flag=True, help="Print what is done to which file.")
+@click.option("-v", "--verbose", is_flag=True, help="Print each action and its path.")
 @as_json
 def sync(
     source: str,
@@ -61,13 +63,17 @@ def sync(
     verbose: bool,
     as_json: bool,
 ) -> None:
-    """Make the folder TARGET hold what the folder SOURCE holds. One of them is in the grid, and
-    written as grid:/path.
+    """Synchronize a folder to or from the grid.
 
-    Only what has changed is moved; after an interruption the same command goes on where it was.
-    Permissions, times, symbolic and hard links are kept. Nothing is deleted unless all of SOURCE
-    could be read. What is replaced or deleted in the grid stays in its trash for a while.
-    Local files have no trash: protect them with --update or --backup-dir.
+    Makes the folder TARGET match the folder SOURCE. One of them is a grid folder, written as
+    grid:/path.
+
+    Only changes are transferred, and an interrupted sync resumes when you run it again.
+    Permissions, times, symbolic links and hard links are preserved. Nothing is deleted unless all
+    of SOURCE could be read.
+
+    Files that are replaced or deleted in the grid go to its trash. Local files have no trash:
+    protect them with --update or --backup-dir.
     """
     from filegrid.client.sync.run import sync
 
@@ -91,7 +97,7 @@ def sync(
                     max_delete=max_delete,
                 )
                 done = grid.runner.run(lambda: work(report=report))
-        finally:  # also where some files failed
+        finally:  # print the summary even if some files failed
             if done is not None and as_json:
                 print_json({**asdict(done), "dry_run": dry_run})
             elif done is not None:
@@ -103,7 +109,7 @@ def _print_action(action: str, path: str, *, to_stderr: bool) -> None:
 
 
 def summary(done: Synced, *, dry_run: bool) -> str:
-    """`3 sent (1.2 MB), 1 deleted, 5,000 unchanged`."""
+    """Format a summary such as `3 sent (1.2 MB), 1 deleted, 5,000 unchanged`."""
     parts = [f"{done.sent:,} sent ({human_bytes(done.sent_bytes)})"]
     parts += [
         f"{count:,} {what}"
@@ -111,11 +117,11 @@ def summary(done: Synced, *, dry_run: bool) -> str:
             ("newer in the target and replaced", done.replaced_newer),
             ("newer in the target and skipped", done.skipped_newer),
             ("deleted", done.deleted),
-            ("with other permissions or times", done.updated),
-            ("left out", done.left_out),
+            ("with updated permissions or times", done.updated),
+            ("skipped", done.left_out),
             ("failed", done.failed),
         )
         if count
     ]
     parts.append(f"{done.unchanged:,} unchanged")
-    return ("would be: " if dry_run else "") + ", ".join(parts)
+    return ("dry run: " if dry_run else "") + ", ".join(parts)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from filegrid.cli.commands.status import looks, work_line
+from filegrid.cli.commands.status import poll_status, work_line
 from filegrid.cli.common.connection import open_grid
 from filegrid.cli.common.output import error_line, human_bytes, shown
 from filegrid.errors import Unavailable
@@ -48,7 +48,7 @@ def top() -> None:
     with open_grid() as grid:
         if console.is_terminal:
             with Live(console=console, screen=True, auto_refresh=False) as live:
-                for state in looks(grid):
+                for state in poll_status(grid):
                     live.update(picture(state), refresh=True)
         Console(width=_WIDE).print(picture(grid.status()))
 

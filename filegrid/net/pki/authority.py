@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from filegrid.auth.revocations import VALID_BEFORE_SECONDS
-from filegrid.config.text_file import unmarked
+from filegrid.config.text_file import strip_bom
 from filegrid.errors import AlreadyExists, DiskFailed, InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.net.pki.certificates import (
@@ -139,7 +139,7 @@ class Authority:
         """
         try:
             certificate = x509.load_pem_x509_certificate(
-                unmarked((folder / "ca.pem").read_bytes(), folder / "ca.pem")
+                strip_bom((folder / "ca.pem").read_bytes(), folder / "ca.pem")
             )
             key = serialization.load_pem_private_key((folder / "ca.key").read_bytes(), None)
         except FileNotFoundError as error:
@@ -288,7 +288,7 @@ def _date(seconds: float) -> datetime:
 def _read(file: Path) -> list[x509.Certificate]:
     """One at least."""
     try:
-        return x509.load_pem_x509_certificates(unmarked(file.read_bytes(), file))
+        return x509.load_pem_x509_certificates(strip_bom(file.read_bytes(), file))
     except FileNotFoundError:
         raise NoSuchPath("does not exist", str(file)) from None
     except OSError as error:

@@ -16,7 +16,7 @@ from OpenSSL import SSL
 from OpenSSL.crypto import X509
 from twisted.logger import Logger
 
-from filegrid.config.text_file import unmarked
+from filegrid.config.text_file import strip_bom
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.model import Identity
 from filegrid.net.pki.certificates import Key, grid_of, hosts_of, identity_of, is_chain
@@ -288,7 +288,7 @@ def _stamp(file: Path) -> _Stamp:
 
 def _read(file: Path, advice: str) -> bytes:
     try:
-        return unmarked(file.read_bytes(), file)
+        return strip_bom(file.read_bytes(), file)
     except FileNotFoundError:
         raise NoSuchPath("does not exist", str(file), advice=advice) from None
     except OSError as error:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 from filegrid.config.settings import Chunk as ChunkTiming
-from filegrid.config.settings import Election, Health, Repair
+from filegrid.config.settings import ElectionSettings, HealthSettings, RepairSettings
 
 FAULTS = (
     *("kill-head", "crash-head", "pause-head", "isolate-head", "part-heads", "deafen-head"),
@@ -105,8 +105,8 @@ def _draw_timing(rng: random.Random) -> dict[str, Any]:
     heartbeat_seconds = rng.choice((0.3, 1.0, 1.0, 2.0))
     suspect_seconds = 2.5 * heartbeat_seconds
     return {
-        "election": Election(lease_seconds=rng.choice((0.5, 1.0, 1.0, 2.0, 3.0))),
-        "health": Health(
+        "election": ElectionSettings(lease_seconds=rng.choice((0.5, 1.0, 1.0, 2.0, 3.0))),
+        "health": HealthSettings(
             probe_seconds=rng.choice((0.1, 0.2, 0.5, 1.0)),
             silent_seconds=rng.choice((0.7, 1.5, 3.0)),
             stuck_seconds=rng.choice((1.0, 3.0, 6.0)),
@@ -117,7 +117,7 @@ def _draw_timing(rng: random.Random) -> dict[str, Any]:
             dead_seconds=suspect_seconds + rng.choice((1.0, 3.0, 8.0)),
             maintenance_seconds=rng.choice((0.0, 5.0, 60.0)),
         ),
-        "repair": Repair(
+        "repair": RepairSettings(
             mib_per_second=rng.choice((0.0, 1.0, 200.0)),
             restraint_seconds=rng.choice((0.0, 5.0, 15.0)),
         ),

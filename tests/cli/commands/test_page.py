@@ -8,7 +8,7 @@ from urllib.request import url2pathname
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli.commands.page import leading_to
+from filegrid.cli.commands.page import redirect_file
 
 
 class Opening(SynchronousTestCase):
@@ -17,7 +17,7 @@ class Opening(SynchronousTestCase):
         home = Path(self.mktemp())
         home.mkdir()
         self.patch(os, "environ", {**os.environ, "HOME": str(home.resolve())})
-        with leading_to("http://127.0.0.1:8000/#enter/secret") as way:
+        with redirect_file("http://127.0.0.1:8000/#enter/secret") as way:
             self.assertNotIn("secret", way)
             file = Path(url2pathname(way.removeprefix("file://")))
             self.assertIn("url=http://127.0.0.1:8000/#enter/secret", file.read_text())

@@ -78,7 +78,7 @@ class Simulate(SynchronousTestCase):
         expected = simulate.run(scenario, 3).promise
         self.assertTrue(expected)
         for _ in range(2):
-            self.assertEqual(simulate.broken_promise(scenario, 3, 60), expected)
+            self.assertEqual(simulate.violated_invariant(scenario, 3, 60), expected)
 
     def test_varied(self) -> None:
         """Each seed draws its own sizes, which are told, and repeated with --vary."""

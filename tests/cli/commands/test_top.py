@@ -42,7 +42,7 @@ class Watching(CommandCase):
                 raise Unavailable("no head answers")
 
         self.looks = 3
-        looks = condition.looks(Away())  # type: ignore[arg-type]  # all that it needs
+        looks = condition.poll_status(Away())  # type: ignore[arg-type]  # all that it needs
         self.assertEqual([str(next(looks)), str(next(looks))], ["no head answers"] * 2)
 
     def test_top(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.config.settings import Balance
+from filegrid.config.settings import BalanceSettings
 from filegrid.head.servers import replica_table
 from filegrid.head.service import Head
 from filegrid.model import Role
@@ -81,7 +81,7 @@ class Surplus(SurplusCase):
 
 class Uneven(SurplusCase):
     settings = {"chunk_bytes": CHUNK}
-    sections = {"balance": Balance(band_percent=3)}
+    sections = {"balance": BalanceSettings(band_percent=3)}
     chunk_servers = 4
     racks = 2
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.client.tools.fsck import Checker, Finding, Trouble
-from filegrid.config.settings import Balance
+from filegrid.config.settings import BalanceSettings
 from filegrid.head.servers import redundancy
 from filegrid.head.service import Head
 from filegrid.model import Role
@@ -116,7 +116,7 @@ class Spreading(SpreadCase):
 
 
 class FullRack(SpreadCase):
-    sections = {"balance": Balance(band_percent=100)}
+    sections = {"balance": BalanceSettings(band_percent=100)}
 
     def test_no_room(self) -> None:
         """Where the other rack is full nothing moves, and the status says what is waited for."""

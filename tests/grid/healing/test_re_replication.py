@@ -9,7 +9,7 @@ from itertools import combinations, cycle
 from unittest import mock
 
 from filegrid.chunk import replicator, throttle
-from filegrid.config.settings import Repair
+from filegrid.config.settings import RepairSettings
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.replication_plan import Copy
 from filegrid.head.servers.redundancy import Redundancy
@@ -291,7 +291,7 @@ class UnderLoad(HealingCase):
 
 
 class Yielding(HealingCase):
-    sections = {"repair": Repair(mib_per_second=100)}
+    sections = {"repair": RepairSettings(mib_per_second=100)}
 
     def test_clients_first(self) -> None:
         """While a client reads, replicas are made slowly."""
@@ -463,7 +463,7 @@ class Together(HealingCase):
 
 
 class Returning(HealingCase):
-    sections = {"repair": Repair(mib_per_second=1)}
+    sections = {"repair": RepairSettings(mib_per_second=1)}
 
     def test_planned_copies_are_void(self) -> None:
         """What was to be copied is not, once the server that had it is back."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from filegrid.config.settings import Scrub
+from filegrid.config.settings import ScrubSettings
 from tests.grid.case import CHUNK, GridCase, content
 
 
 class Rot(GridCase):
-    sections = {"scrub": Scrub(days=0.0001)}  # 8.64 s
+    sections = {"scrub": ScrubSettings(days=0.0001)}  # 8.64 s
     settings = {"collection_grace_seconds": 5, "trash_seconds": 0}
 
     def test_healed_unread(self) -> None:
@@ -48,7 +48,7 @@ class Rot(GridCase):
 
 
 class Never(GridCase):
-    sections = {"scrub": Scrub(days=0.0)}
+    sections = {"scrub": ScrubSettings(days=0.0)}
 
     def test_never(self) -> None:
         """With 0 days nothing is read by itself."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from filegrid.config.settings import Scrub
+from filegrid.config.settings import ScrubSettings
 from filegrid.head.recovery.lineage import STATE
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -108,7 +108,7 @@ class Failover(StoryCase):
 
 
 class RotCase(StoryCase):
-    sections = {"scrub": Scrub(days=0.0001)}
+    sections = {"scrub": ScrubSettings(days=0.0001)}
 
     def heal_rot(self) -> str:
         """Damage is found by scrubbing, and healed; returns the server on which it was."""

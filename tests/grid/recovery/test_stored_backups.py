@@ -8,7 +8,7 @@ from collections.abc import Callable
 from filegrid.chunk.store import Store
 from filegrid.client.grid import GridClient
 from filegrid.client.tools.fsck import Checker, Finding
-from filegrid.config.settings import Backup
+from filegrid.config.settings import BackupSettings
 from filegrid.deploy.surviving_state import newest
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
@@ -27,7 +27,7 @@ INTERVAL = 12
 
 
 class Keeping(HeadsCase):
-    sections = {"backup": Backup(interval_seconds=INTERVAL)}
+    sections = {"backup": BackupSettings(interval_seconds=INTERVAL)}
     settings = {"collection_grace_seconds": 1, "trash_seconds": 0}
 
     def kept(self) -> int:
@@ -174,7 +174,7 @@ class Keeping(HeadsCase):
 
 
 class InVain(HeadsCase):
-    sections = {"backup": Backup(interval_seconds=INTERVAL)}
+    sections = {"backup": BackupSettings(interval_seconds=INTERVAL)}
     settings = {"collection_grace_seconds": 3600}
 
     def test_room(self) -> None:
@@ -199,7 +199,7 @@ class InVain(HeadsCase):
 
 
 class NotKeeping(HeadsCase):
-    sections = {"backup": Backup(interval_seconds=0)}
+    sections = {"backup": BackupSettings(interval_seconds=0)}
     heads = 1
 
     def test_never(self) -> None:
