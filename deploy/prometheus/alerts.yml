@@ -1,7 +1,7 @@
-# What to be told of a FileGrid grid. Each alert says what it means and what to do; the manual has more.
-# Prometheus reads it where its own settings name it, as docs/monitoring.md shows:
+# Prometheus alerting rules for FileGrid. Each alert gives the cause, the fix and a page of the manual.
+# Add this file to the Prometheus configuration, as docs/monitoring.md shows:
 #   rule_files: [filegrid-alerts.yml]
-# critical: look now. warning: look today; the grid helps itself as far as it can.
+# Severities: critical needs action now; warning needs action today.
 groups:
   - name: filegrid
     rules:
@@ -10,10 +10,10 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The gateway {{ $labels.instance }} does not answer
+          summary: Gateway {{ $labels.instance }} is not responding
           description: >-
-            Nothing is known of the grid by this way. Start the gateway again; if it runs, try
-            'curl https://{{ $labels.instance }}/health/live' from the machine of Prometheus.
+            Prometheus gets no metrics about the grid from this gateway. Restart the gateway. If it is
+            running, try 'curl https://{{ $labels.instance }}/health/live' from the Prometheus host.
           manual: docs/monitoring.md#scraping
 
       - alert: FileGridNoLeader
@@ -21,21 +21,21 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: No head leads
+          summary: The grid has no leader
           description: >-
-            Nothing can be written, and most is not read. More than half of the heads have to run and
-            reach each other: 'filegrid status' names those that are down. Start them.
-          manual: docs/operating.md#who-leads
+            All writes and most reads fail. A majority of the heads must be running and able to reach
+            each other. Start the heads that 'filegrid status' lists as down.
+          manual: docs/operating.md#choosing-the-leader
 
       - alert: FileGridTakesNoWrites
         expr: filegrid_takes_writes == 0
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: New files are refused
+          summary: The grid is rejecting new files
           description: >-
-            Too few chunk servers run, or have room, or the disks of the heads are full. 'filegrid
-            status' says which. Start servers, add a disk, or remove files.
+            Too few chunk servers are running or have free space, or the heads' disks are full.
+            'filegrid status' shows the cause. Start servers, add a disk, or remove files.
           manual: docs/operating.md#disks
 
       - alert: FileGridChunksWithoutReplica
@@ -45,8 +45,8 @@ groups:
         annotations:
           summary: "{{ $value }} chunks have no good replica"
           description: >-
-            Files cannot be read: 'filegrid fsck' names them. Bring back the servers and disks that are
-            away, whatever their state: one replica is enough.
+            Some files cannot be read; 'filegrid fsck' lists them. Bring back the missing servers and
+            disks, whatever their condition. One good replica of each chunk is enough.
           manual: docs/healing.md#repair
 
       - alert: FileGridOneReplicaLeft
@@ -54,10 +54,10 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $value }} chunks have one replica left"
+          summary: "{{ $value }} chunks have only one replica left"
           description: >-
-            Another disk that fails takes files with it. They are being copied, the most endangered
-            first: see in 'filegrid status' how long that takes, and what it waits for.
+            One more disk failure can lose data. The grid re-replicates the chunks at highest risk
+            first. 'filegrid status' shows the time remaining and anything that blocks the repair.
           manual: docs/healing.md#repair
 
       - alert: FileGridRepairWaits
@@ -65,10 +65,10 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The {{ $labels.kind }} {{ $labels.node }} does not go on
+          summary: The {{ $labels.kind }} {{ $labels.node }} is blocked
           description: >-
-            It waits for something that does not come by itself. 'filegrid status' says for what: often
-            for room, or for another chunk server.
+            The work cannot continue without an operator. 'filegrid status' shows the reason, which is
+            often a lack of free space or of chunk servers.
           manual: docs/healing.md#repair
 
       - alert: FileGridNoHeadToSpare
@@ -79,10 +79,10 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The next head that fails stops the grid
+          summary: One more head failure will stop the grid
           description: >-
-            Only {{ $value }} heads run, which is the least that can decide. Start the others, or
-            replace what is gone for good.
+            Only {{ $value }} heads are running, which is the minimum for a quorum. Start the other
+            heads, or replace those that are permanently lost.
           manual: docs/operating.md#adding-and-removing-heads
 
       - alert: FileGridNodeDown
@@ -92,8 +92,8 @@ groups:
         annotations:
           summary: "{{ $labels.node }} is down"
           description: >-
-            The others do its work, and what it held is made anew. Start it again, or take it out of the
-            grid if it will not come back.
+            The other nodes take over its work and re-replicate its data. Restart the node, or remove it
+            from the grid if it will not return.
           manual: docs/healing.md#servers-and-their-states
 
       - alert: FileGridDiskNotGood
@@ -101,10 +101,10 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The disk {{ $labels.disk }} of {{ $labels.node }} fails
+          summary: Disk {{ $labels.disk }} of {{ $labels.node }} is failing
           description: >-
-            It cannot be written to, or not be read either. 'filegrid status' says why. Mount it again,
-            or replace it and take it out of node.disks.
+            The disk is read-only or unreadable; 'filegrid status' shows why. Remount it, or replace it
+            and remove it from node.disks.
           manual: docs/operating.md#disks
 
       - alert: FileGridFullSoon
@@ -115,10 +115,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The disks are full within five days
+          summary: The disks will be full within five days
           description: >-
-            If it goes on as it did for a day. Add a disk or a chunk server, or remove files: their room
-            comes back once the trash has let them go. 'filegrid df' shows what takes it.
+            This forecast is based on the last day's growth. Add a disk or a chunk server, or remove
+            files. Removed files free their space when they expire from the trash. 'filegrid df' shows
+            the usage.
           manual: docs/operating.md#disks
 
       - alert: FileGridScrubOverdue
@@ -126,10 +127,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.node }} has not read back all it holds for three weeks"
+          summary: "{{ $labels.node }} has not completed a scrub for three weeks"
           description: >-
-            It should within scrub.days, which is 14 where nothing else is set: rot stays unseen
-            meanwhile. Its disks are too slow or too busy. Change this rule with that setting.
+            Every replica should be verified within scrub.days (default 14). Until then, corruption can
+            go undetected. The server's disks are too slow or too busy. If you change scrub.days, adjust
+            this rule.
           manual: docs/operating.md#scrubbing
 
       - alert: FileGridCertificateEnds
@@ -137,10 +139,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: The certificate of {{ $labels.node }} ends in {{ $value | humanizeDuration }}
+          summary: The certificate of {{ $labels.node }} expires in {{ $value | humanizeDuration }}
           description: >-
-            Nobody speaks to that node then. Certificates renew themselves in their last third, where
-            heads may sign them; the log of the node says why this one did not.
+            Once it expires, all connections to the node fail. Certificates are renewed automatically in
+            the last third of their lifetime if the heads can sign them. The node's log shows why this
+            one was not.
           manual: docs/install.md#certificates
 
       - alert: FileGridBackupFails
@@ -151,18 +154,18 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: The grid keeps no fresh backup of its metadata
+          summary: The grid has no recent metadata backup
           description: >-
-            Were all heads lost, the names of all newer files would be too. 'filegrid status' says why it
-            fails.
-          manual: docs/backup.md#backups-that-the-grid-keeps-in-itself
+            If all heads were lost, the names of files created since the last backup would be lost too.
+            'filegrid status' shows why the backup fails.
+          manual: docs/backup.md#automatic-backups
 
       - alert: FileGridLeadersChange
         expr: changes(filegrid_epoch[1h]) > 5
         labels: {severity: warning}
         annotations:
-          summary: Heads took over from each other {{ $value }} times in an hour
+          summary: The leader changed {{ $value }} times in an hour
           description: >-
-            Each time all writes wait for a second or more. 'filegrid events' says why the leaders were
-            deposed: mostly a slow disk, a machine that is too busy, or the network.
+            Each change pauses all writes for a second or more. 'filegrid events' shows why the leaders
+            were deposed. The usual causes are a slow disk, an overloaded machine, or network problems.
           manual: docs/health.md#from-a-probe-to-a-verdict

@@ -99,7 +99,7 @@ class Manual(RealGrid):
 
     def join(self, name):
         role = name.partition("-")[0]
-        invite, join = commands("install.md", "All others")
+        invite, join = commands("install.md", "Add nodes and users")
         token = self.shell(invite, "head-1", {"chunk chunk-1": f"{role} {name}"})
         values = {"fg1DceHYBSUp...": f"{token} --address {self.addresses[name]}"}
         if role != "chunk":
@@ -108,7 +108,7 @@ class Manual(RealGrid):
         self.start(name)
 
     def install(self):
-        for line in commands("install.md", "The first head"):
+        for line in commands("install.md", "Create the first head"):
             self.shell(line, "head-1", {"head1.example.org:7101": self.addresses["head-1"]})
         self.until_status("yellow", HEADS[:1])  # no chunk server
         for name in (*CHUNK_SERVERS, "gateway-1", *HEADS[1:]):  # the first three know only head-1
