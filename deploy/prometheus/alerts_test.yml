@@ -1,10 +1,10 @@
-# promtool test rules alerts_test.yml: a grid that is well wakes nobody; in one where all is wrong
-# each alert fires, and none before its time.
+# Run with 'promtool test rules alerts_test.yml'. No alert fires for a healthy grid. When everything
+# fails, every alert fires, but not before its delay has passed.
 rule_files: [alerts.yml]
 evaluation_interval: 5m
 
 tests:
-  - name: well
+  - name: healthy grid
     interval: 1m
     input_series:
       - {series: 'up{job="filegrid",instance="g"}', values: 1x180}
@@ -12,13 +12,13 @@ tests:
       - {series: 'filegrid_takes_writes{instance="g"}', values: 1x180}
       - {series: 'filegrid_epoch{instance="g"}', values: 1x90 2x90}
       - {series: 'filegrid_chunks_short{instance="g",replicas="0"}', values: 0x180}
-      # A server was away for some minutes, and so was a head.
+      # A chunk server and a head were each down for a few minutes.
       - {series: 'filegrid_chunks_short{instance="g",replicas="1"}', values: 0x90 9x8 0x80}
       - {series: 'filegrid_node_up{instance="g",role="head",node="head-1"}', values: 1x180}
       - {series: 'filegrid_node_up{instance="g",role="head",node="head-2"}', values: 1x180}
       - {series: 'filegrid_node_up{instance="g",role="head",node="head-3"}', values: 1x90 0x3 1x85}
       - {series: 'filegrid_disk_state{instance="g",node="chunk-1",disk="/a",state="good"}', values: 1x180}
-      # A third is free, and that is enough for 20 days.
+      # A third of the space is free, which lasts 20 days.
       - {series: 'filegrid_server_capacity_bytes{instance="g",node="chunk-1"}', values: 86400x180}
       - {series: 'filegrid_server_free_bytes{instance="g",node="chunk-1"}', values: 28800-1x180}
       - {series: 'filegrid_scrub_oldest_timestamp_seconds{instance="g",node="chunk-1"}', values: -1200000x180}
@@ -30,7 +30,7 @@ tests:
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 95m, exp_samples: []}
       - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 3h, exp_samples: []}
 
-  - name: all is wrong
+  - name: everything fails
     interval: 1m
     input_series:
       - {series: 'up{job="filegrid",instance="h"}', values: 0x180}

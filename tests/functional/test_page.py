@@ -122,8 +122,8 @@ LONG_FOLDER = """
 """Answers in the place of the gateway: to make such a folder would take minutes."""
 
 TWO_QUESTIONS = """
-    const { askBack } = await import("/page/show.js");
-    const questions = ["Remove it?", "Copied?"].map((title) => askBack({ title, yes: "Yes" }));
+    const { showDialog } = await import("/page/show.js");
+    const questions = ["Remove it?", "Copied?"].map((title) => showDialog({ title, yes: "Yes" }));
     document.getElementById("dialog-yes").click();
     await questions[0];
     await new Promise((done) => setTimeout(done, 100));
@@ -153,7 +153,7 @@ class Page(RealGrid):
         self.check_access(browser)
         browser.type_into("[name=access_key]", known["AWS_ACCESS_KEY_ID"])
         browser.type_into("[name=secret_key]", known["AWS_SECRET_ACCESS_KEY"] + "\n")
-        browser.wait_for_text("Nothing is here yet.")
+        browser.wait_for_text("This folder is empty.")
 
         browser.drop(folder)
         browser.wait_for_text("2 files uploaded.")
@@ -189,14 +189,14 @@ class Page(RealGrid):
         browser.click("#dialog-yes")
         browser.click("#remove")
         browser.click("#dialog-yes")
-        browser.wait_for_text("Nothing is here yet.")
+        browser.wait_for_text("This folder is empty.")
         browser.click("nav a[href='#trash']")
         browser.wait_for_text("/papers")
         self.check_access(browser)
         browser.click("#trashed button")
-        browser.wait_for_text("is there again")
+        browser.wait_for_text("was restored")
         browser.click("nav a[href='#access']")
-        browser.wait_for_text("Nothing is granted yet")
+        browser.wait_for_text("There are no grants yet")
         self.check_access(browser)
         self.assertEqual(self.filegrid("ls", "/"), "papers\n")
         self.assertEqual(browser.run(TWO_QUESTIONS), [True, False])  # each has its own answer
@@ -219,7 +219,7 @@ class Page(RealGrid):
             browser.click(f"option[value={choice}]")
             self.check_access(browser)
             browser.click("#dialog-yes")
-            browser.wait_for_text(f"/{name} is there again")
+            browser.wait_for_text(f"/{name} was restored")
             self.assertEqual(browser.run(get, name), version)
 
     def check_long_folder(self, browser: Browser) -> None:

@@ -41,26 +41,26 @@ _HEAD = """<!doctype html>
 _FOOT = "</main>\n</body>\n</html>\n"
 
 _DROP = """<h1>Send files to {name}</h1>
-<p>Nobody who has this link sees what is here, and nothing is replaced.</p>
+<p>This link does not show the folder's contents, and existing files are never replaced.</p>
 <p><label>Choose files, or drop them here <input id="sending" type="file" multiple></label></p>
 <p id="told" role="status"></p>
 <ul id="sent" class="rows"></ul>
-<noscript><p>This page needs JavaScript. Without it: <code>curl -T FILE ADDRESS</code>, the address
-with a slash at its end.</p></noscript>
+<noscript><p>This page needs JavaScript. Without it, run <code>curl -T FILE URL</code> with this
+page's URL, ending in a slash.</p></noscript>
 """
 
-_ENDED = """<h1>This link leads nowhere any more</h1>
-<p>It has ended, or what it was for is gone. Ask whoever gave it to you for another.</p>
+_ENDED = """<h1>This link is no longer valid</h1>
+<p>It has expired or was removed, or its target no longer exists. Ask the sender for a new link.</p>
 """
 
 _UNSEEN = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 """What would move the text around it, or break its line."""
 
-_UNITS = ("B", "KiB", "MiB", "GiB", "TiB", "PiB")
+_UNITS = ("bytes", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 def ended() -> bytes:
-    return f"{_begin('Not here')}{_ENDED}{_FOOT}".encode()
+    return f"{_begin('Link not valid')}{_ENDED}{_FOOT}".encode()
 
 
 def drop(folder: str) -> bytes:
@@ -78,7 +78,7 @@ async def listing(
 ) -> AsyncGenerator[bytes, None]:
     """What is in a folder, a page of it at a time.
 
-    :param top: the target at which the shared folder is, with a slash at its end.
+    :param top: the target at which the shared folder is, page's URL, ending in a slash.
     :param names: of the folders from there on, the shared one first.
     """
     yield f"{_begin(names[-1])}<h1>{_crumbs(top, names)}</h1>\n".encode()
@@ -88,7 +88,7 @@ async def listing(
         archives = f'<a href="{here}?archive=zip">zip</a> or <a href="{here}?archive=tar">tar</a>'
         yield f'<p>Download all as {archives}</p>\n<ul class="rows">\n'.encode()
     else:
-        yield b'<p class="hint">Nothing is here.</p>\n'
+        yield b'<p class="hint">This folder is empty.</p>\n'
     foot = f"</ul>\n{_FOOT}" if page else _FOOT
     while page:
         yield "".join(_row(here, one) for one in page if one.name != UPLOADS).encode()
@@ -131,7 +131,9 @@ def _name(name: str) -> str:
 
 def _size(count: float) -> str:
     unit = 0
-    while count >= 1024 and unit < len(_UNITS) - 1:
-        count /= 1024
+    while count >= 1000 and unit < len(_UNITS) - 1:
+        count /= 1000
         unit += 1
-    return f"{count:.1f} {_UNITS[unit]}" if unit and count < 10 else f"{count:.0f} {_UNITS[unit]}"
+    if unit:
+        return f"{count:.1f} {_UNITS[unit]}"
+    return "1 byte" if count == 1 else f"{count:.0f} bytes"

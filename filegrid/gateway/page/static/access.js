@@ -1,16 +1,16 @@
-// Who may do what: everybody sees what he may know, and buttons for what he may do.
+// The Access view: the grants, keys and share links that the user may see, and the actions on them.
 
 import { ask, encoded, session } from "./ask.js";
 import { isOpen, may } from "./rights.js";
-import { askBack, date, doing, find, make, named, note, tell } from "./show.js";
+import { date, doing, find, make, named, note, showDialog, showValues } from "./show.js";
 
 const LEVELS = [
-  ["read", "Read: see and download"],
-  ["add", "Add: new files too, but no change of what is there"],
-  ["change", "Change: replace, rename and remove too"],
-  ["manage", "Manage: grant rights to others too"],
+  ["read", "Read: list and download"],
+  ["add", "Add: also create files, but not change existing ones"],
+  ["change", "Change: also replace, rename and remove"],
+  ["manage", "Manage: also grant access to others"],
 ];
-const WORDS = { read: "reads", add: "adds to", change: "changes", manage: "manages" };
+const WORDS = { read: "can read", add: "can add to", change: "can change", manage: "can manage" };
 
 const HOURS = [[1, "1 hour"], [24, "1 day"], [168, "7 days"], [720, "30 days"]];
 const ROLES = [
@@ -18,7 +18,7 @@ const ROLES = [
   ["gateway", "A gateway"], ["head", "A head"], ["health", "A health node"],
 ];
 const EVERYBODY = "*";
-const NOBODY = "@nobody";  // a grant that only keeps the grid from being open to all
+const NOBODY = "@nobody";  // a placeholder grant that keeps access control enabled
 
 export async function openAccess() {
   const [user, { grants, shares, keys }] = await Promise.all([ask("GET", "/page/session"), ask("GET", "/page/access")]);
@@ -33,12 +33,12 @@ export async function openAccess() {
   find("links").hidden = !shares.length;
   find("new-grant").hidden = !user.is_operator && (isOpen() || !manages(grants));
   find("access-note").replaceChildren(isOpen()
-    ? "Nothing is granted yet, so everybody with a key or a certificate may do everything. The first grant is an operator's, and ends that."
-    : "A right holds for a folder and all that is below it. Operators may do everything.",
-  ...(user.is_operator ? [] : [" Keys, invitations and the end of certificates are for operators, on their own machines: ", make("code", {}, "filegrid page")]));
+    ? "There are no grants yet, so anyone with a key or a certificate has full access. Access control starts when an operator adds the first grant."
+    : "A grant applies to a folder and everything below it. Operators have full access.",
+  ...(user.is_operator ? [] : [" To manage keys, invitations and certificates, an operator runs ", make("code", {}, "filegrid page")]));
 }
 
-/** Whether one may grant something somewhere. */
+/** Return whether the user can grant access to any folder. */
 function manages(grants) {
   return grants.some(({ who, level }) => [session.user.name, EVERYBODY].includes(who) && level === "manage");
 }
@@ -47,32 +47,32 @@ function row(name, { grants, key }) {
   const rights = grants.map((grant) => {
     const item = make("li", {}, `${WORDS[grant.level] ?? grant.level} `,
       make("a", { href: `#files${encoded(grant.path)}` }, grant.path === "/" ? "everything" : named(grant.path)));
-    if (may("manage", grant.path)) item.append(button("Take away", () => takeAway(name, grant.path)));
+    if (may("manage", grant.path)) item.append(button("Remove grant", () => takeAway(name, grant.path)));
     return item;
   });
   const line = make("li", {},
-    make("b", {}, name === EVERYBODY ? "Everybody" : named(name)),
-    make("ul", {}, ...(rights.length ? rights : [make("li", { className: "hint" }, "no right of its own")])));
+    make("b", {}, name === EVERYBODY ? "Everyone" : named(name)),
+    make("ul", {}, ...(rights.length ? rights : [make("li", { className: "hint" }, "no grants")])));
   if (key) {
-    const used = key.used ? `Its key was used last on ${date(key.used)}` : "Its key was never used";
+    const used = key.used ? `Key last used on ${date(key.used)}` : "Key never used";
     const renew = make("button", { type: "button", className: "quiet" }, "New secret");
-    const end = make("button", { type: "button", className: "quiet" }, "Remove the key");
+    const end = make("button", { type: "button", className: "quiet" }, "Remove key");
     renew.addEventListener("click", doing(() => makeKey(name, true)));
     end.addEventListener("click", doing(() => endKey(name)));
-    line.append(make("p", {}, make("small", {}, key.has_secret ? used : "Its key has no secret since the grid was restored"), renew, end));
+    line.append(make("p", {}, make("small", {}, key.has_secret ? used : "The key needs a new secret because the grid was restored"), renew, end));
   }
   return line;
 }
 
 function link({ id, path, level, made_by: maker, expires }) {
-  const end = make("button", { type: "button", className: "quiet" }, "End it");
+  const end = make("button", { type: "button", className: "quiet" }, "Remove link");
   end.addEventListener("click", doing(async () => {
     await ask("POST", "/page/end-share", { id });
     await openAccess();
   }));
-  const what = level === "add" ? "to add files" : "to read";
+  const what = level === "add" ? "upload only" : "read only";
   return make("li", {}, path ? named(path) : "In the trash",
-    make("small", {}, what, ", until ", date(expires), ", made by ", named(maker)), end);
+    make("small", {}, what, ", expires ", date(expires), ", created by ", named(maker)), end);
 }
 
 function button(label, work) {
@@ -82,8 +82,8 @@ function button(label, work) {
 }
 
 async function takeAway(who, path) {
-  const yes = await askBack({
-    title: "Take this right away?", text: make("span", {}, named(who), " at ", named(path)), yes: "Take it away",
+  const yes = await showDialog({
+    title: "Remove this grant?", text: make("span", {}, named(who), " on ", named(path)), yes: "Remove",
   });
   if (!yes) return;
   await ask("POST", "/page/grant", { who, path, level: "" });
@@ -91,65 +91,65 @@ async function takeAway(who, path) {
 }
 
 find("new-grant").addEventListener("click", doing(async () => {
-  const answer = await askBack({
-    title: "Grant a right", yes: "Grant it",
+  const answer = await showDialog({
+    title: "Grant access", yes: "Grant",
     fields: [
-      { name: "who", label: "To", hint: "The name of a key or certificate; * is everybody." },
-      { name: "level", label: "Right", choices: LEVELS },
-      { name: "path", label: "Folder", value: "/", hint: "It holds for all that is below it, too." },
+      { name: "who", label: "User", hint: "The name of a key or certificate, or * for everyone." },
+      { name: "level", label: "Permission", choices: LEVELS },
+      { name: "path", label: "Folder", value: "/", hint: "The grant also applies to everything below this folder." },
     ],
   });
   if (!answer) return;
   await ask("POST", "/page/grant", answer);
   await openAccess();
-  note("Granted.");
+  note("Access granted.");
 }));
 
-// For operators
+// Operator actions
 
 find("new-key").addEventListener("click", doing(async () => {
-  const answer = await askBack({
-    title: "New key", yes: "Make it", text: "For somebody, or a program, without a certificate. Its rights are those of its name.",
+  const answer = await showDialog({
+    title: "New key", yes: "Create", text: "An access key is for a person or program without a certificate. It has the permissions granted to its name.",
     fields: [{ name: "name", label: "Name" }],
   });
   if (answer) await makeKey(answer.name, false);
 }));
 
 async function makeKey(name, renew) {
-  if (renew && !await askBack({ title: "Give it a new secret?", text: "The key that it has now opens nothing any more.", yes: "New secret" })) return;
+  if (renew && !await showDialog({ title: "Create a new secret?", text: "The current key will stop working.", yes: "New secret" })) return;
   const made = await ask("POST", "/page/key", { name, renew });
-  await tell("The secret is shown this once", [["Access key", made.access_key], ["Secret key", made.secret_key]]);
+  await showValues("Copy the secret key now: it is shown only once", [["Access key", made.access_key], ["Secret key", made.secret_key]]);
   await openAccess();
 }
 
 async function endKey(name) {
-  if (!await askBack({ title: make("span", {}, "Remove the key of ", named(name), "?"), text: "It opens nothing any more, within seconds.", yes: "Remove it" })) return;
+  if (!await showDialog({ title: make("span", {}, "Remove the key of ", named(name), "?"), text: "The key will stop working within seconds.", yes: "Remove" })) return;
   await ask("POST", "/page/end-key", { name });
   await openAccess();
 }
 
 find("new-invitation").addEventListener("click", doing(async () => {
-  const answer = await askBack({
-    title: "Invite", yes: "Make an invitation", text: "A person, program or machine gets a certificate of its own.",
+  const answer = await showDialog({
+    title: "Invite", yes: "Create invitation", text: "An invitation lets a person, program or machine obtain its own certificate.",
     fields: [
-      { name: "role", label: "Whom", choices: ROLES },
+      { name: "role", label: "Role", choices: ROLES },
       { name: "name", label: "Name" },
-      { name: "hours", label: "Good for", choices: HOURS },
+      { name: "hours", label: "Valid for", choices: HOURS },
     ],
   });
   if (!answer) return;
   const { role, name, hours } = answer;
   const { invitation } = await ask("POST", "/page/invite", { role, name, seconds: hours * 3600 });
-  await tell("It lets one machine in, once", [["Run there", `filegrid join ${invitation} --home ~/filegrid`]]);
+  await showValues("This invitation can be used once", [["Run on the new machine", `filegrid join ${invitation} --home ~/filegrid`]]);
 }));
 
 find("new-revocation").addEventListener("click", doing(async () => {
-  const answer = await askBack({
-    title: "Revoke a certificate", yes: "Revoke it",
-    text: "It opens nothing any more, anywhere, within seconds, nor does an invitation for its name. What is made later does.",
+  const answer = await showDialog({
+    title: "Revoke a certificate", yes: "Revoke",
+    text: "All certificates and invitations for this name will stop working within seconds. Those issued later will be valid.",
     fields: [{ name: "name", label: "Name" }],
   });
   if (!answer) return;
   const { was_seen: wasSeen } = await ask("POST", "/page/revoke", answer);
-  note(named(answer.name), wasSeen ? ": its certificates open nothing any more." : ": nobody of this name is known here. Is it spelt so?");
+  note(named(answer.name), wasSeen ? ": all certificates are revoked." : ": the grid has not seen this name. Check the spelling.");
 }));

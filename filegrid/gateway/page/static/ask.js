@@ -1,38 +1,38 @@
-// What the gateway is asked.
+// Requests to the gateway.
 
-/** The gateway said no; its message is the grid's own words. */
-export class Refused extends Error {
+/** A failed request. The message comes from the gateway, if it responded. */
+export class RequestError extends Error {
   constructor(status, text) {
-    super(text.trim() || `the gateway answered with status ${status}`);
+    super(text.trim() || `the gateway responded with status ${status}`);
     this.status = status;
   }
 }
 
-/** Who is logged in, and what is called when the gateway knows him no more. */
+/** The logged-in user, and a callback for when the session ends. */
 export const session = { user: { grants: [] }, ended() {} };
 
-/** A path of the grid as part of a URL. */
+/** Percent-encode a grid path for use in a URL. */
 export function encoded(path) {
   return path.split("/").map(encodeURIComponent).join("/");
 }
 
-/** The path of `name` in a folder. */
+/** Return the path of `name` in a folder. */
 export function within(folder, name) {
   return folder === "/" ? `/${name}` : `${folder}/${name}`;
 }
 
-/** The address of a file or folder itself. */
+/** Return the URL of a file or folder. */
 export function address(path) {
   return `/page/files${encoded(path)}`;
 }
 
-/** Why there was no answer in time: the gateway knows whether it has a grid. */
-async function whyNot(seconds) {
+/** Explain a timeout, using the gateway's readiness check to see whether the grid is unreachable. */
+async function explainTimeout(seconds) {
   const answer = await fetch("/health/ready").catch(() => null);
-  return answer?.status === 503 ? answer.text() : `there was no answer within ${seconds} s`;
+  return answer?.status === 503 ? answer.text() : `the request timed out after ${seconds} s`;
 }
 
-/** The document that answers a request; null where there is none. */
+/** Send a request and return the JSON response, or null if it has no body. */
 export async function ask(method, target, body, seconds = 60) {
   let answer;
   try {
@@ -42,13 +42,13 @@ export async function ask(method, target, body, seconds = 60) {
       signal: AbortSignal.timeout(seconds * 1000),
     });
   } catch (error) {
-    throw new Refused(0, error.name === "TimeoutError"
-      ? await whyNot(seconds)
-      : "the gateway cannot be reached; is the network there?");
+    throw new RequestError(0, error.name === "TimeoutError"
+      ? await explainTimeout(seconds)
+      : "cannot reach the gateway; check your network connection");
   }
   if (!answer.ok) {
     if (answer.status === 401) session.ended();
-    throw new Refused(answer.status, await answer.text());
+    throw new RequestError(answer.status, await answer.text());
   }
   return answer.status === 204 ? null : answer.json();
 }

@@ -1,10 +1,10 @@
-// Curves over the last hour, each with the latest of its values in words.
+// Charts of the last hour. Each legend shows the latest values, or those under the cursor.
 
 import { bytes, find, make } from "./show.js";
 
 const HEIGHT = 130;
 
-/** What each point has, in this order: see curves.py. */
+/** The columns of a data point, in the order of `Point` in charts.py. */
 const [AT, NETWORK, DISKS, HEADS, REQUESTS, LOST, SINGLE, FEWER] = Array(8).keys();
 
 const rate = (value) => `${bytes(value)}/s`;
@@ -12,17 +12,17 @@ const time = (value) => (value >= 1 ? `${value.toFixed(1)} s` : `${(value * 1000
 const count = (value) => Math.round(value).toLocaleString();
 
 const CURVES = [
-  { title: "Throughput", shown: rate, least: 1024 * 1024, incrs: Array.from({ length: 50 }, (_, power) => 2 ** power),
+  { title: "Throughput", shown: rate, least: 1e6,
     lines: [["Network", NETWORK, "accent"], ["Disks", DISKS, "soft"]] },
   { title: "Latency", shown: time, least: 0.01,
-    lines: [["Requests, 95 % within", REQUESTS, "accent"], ["Heads", HEADS, "soft"]] },
-  { title: "Chunks that lack replicas", shown: count, least: 4,
-    lines: [["No good replica", LOST, "red"], ["One", SINGLE, "yellow"], ["More, but too few", FEWER, "soft"]] },
+    lines: [["Requests (p95)", REQUESTS, "accent"], ["Leader", HEADS, "soft"]] },
+  { title: "Under-replicated chunks", shown: count, least: 4,
+    lines: [["No replica", LOST, "red"], ["One replica", SINGLE, "yellow"], ["Two or more", FEWER, "soft"]] },
 ];
 
 let drawn = [];
 
-/** Draw these points; all anew where the colours or the width have changed. */
+/** Plot the points. If `isNew`, rebuild the charts, because the colours or the width have changed. */
 export function drawCurves(points, isNew) {
   if (isNew || !drawn.length) {
     for (const { plot } of drawn) plot.destroy();
@@ -58,8 +58,8 @@ function say({ curve, values, plot }, index) {
   });
 }
 
-/** Points without a neighbour, which no line would show. */
-function lonely(plot, line) {
+/** Return the indexes of isolated points, which a line would not show. */
+function isolatedPoints(plot, line) {
   const values = plot.data[line];
   const isThere = (index) => values[index] !== null && values[index] !== undefined;
   return [...values.keys()].filter((index) => isThere(index) && !isThere(index - 1) && !isThere(index + 1));
@@ -80,10 +80,10 @@ function plotOf(one) {
       { ...axis, grid: { show: false }, size: 22, space: 70,
         values: (plot, splits) => splits.map((at) => new Date(at * 1000).toLocaleTimeString([], { timeStyle: "short" })) },
       { ...axis, grid: { stroke: colour("line"), width: 1 }, size: 64, space: 40,
-        incrs: curve.incrs, values: (plot, splits) => splits.map(curve.shown) },
+        values: (plot, splits) => splits.map(curve.shown) },
     ],
     series: [{}, ...curve.lines.map(([, , name], line) => ({
-      stroke: colour(name), width: line ? 1.25 : 2, points: { show: true, size: 3, filter: lonely },
+      stroke: colour(name), width: line ? 1.25 : 2, points: { show: true, size: 3, filter: isolatedPoints },
       fill: line ? undefined : `${colour(name)}1a`,
     }))],
     hooks: { setCursor: [(plot) => say({ ...one, plot }, plot.cursor.idx ?? plot.data[0].length - 1)] },

@@ -1,4 +1,4 @@
-// A folder: what is in it, and what can be done with that.
+// The Files view: a folder's entries and the actions on them.
 
 import { address, ask, encoded, session, within } from "./ask.js";
 import { allChosen, choice, choose, lay } from "./listing.js";
@@ -6,11 +6,11 @@ import { askFolder } from "./move.js";
 import { may } from "./rights.js";
 import { share } from "./share.js";
 import { openSheet } from "./sheet.js";
-import { askBack, doing, find, make, named, note, several } from "./show.js";
+import { doing, find, make, named, note, several, showDialog } from "./show.js";
 import { dropped, send, sent } from "./uploads.js";
 
-/** Rows that are kept at once: a browser lays out no more than 17 million pixels below each other. */
-const MOST = 100000;
+/** The maximum number of rows loaded at once. Browsers limit a page's height to about 17 million pixels. */
+const MAX_ROWS = 100000;
 
 const NAMES = new Intl.Collator(undefined, { numeric: true });
 const ORDERS = {
@@ -20,13 +20,13 @@ const ORDERS = {
 };
 
 let folder = "/";
-let entries = [];  // as the grid gives them, as far as they were read
-let after = null;  // the name behind which the next page begins; null at the end
-let from = "";  // what the first name begins with, where not all is shown
+let entries = [];  // the entries loaded so far, in the grid's order
+let after = null;  // the name after which the next page starts; null after the last page
+let from = "";  // the search text at which a partial listing starts
 let order = null;
 let shownCount = 0;
-let reading = null;  // the latest request for a page
-let isLost = false;  // it failed, and waits for a click
+let reading = null;  // identifies the latest page request
+let isLost = false;  // the last request failed; a click retries it
 
 function decoded(path) {
   try {
@@ -40,11 +40,11 @@ export function isHere(path) {
   return folder === decoded(path);
 }
 
-/** Show a folder, by its encoded path. */
+/** Show the folder at a percent-encoded path. */
 export async function openFolder(path) {
   if (!isHere(path)) {
     find("find").value = "";
-    lay(decoded(path), []);  // what is there still is another folder's
+    lay(decoded(path), []);  // clear the previous folder's rows
   }
   folder = decoded(path);
   from = "";
@@ -53,7 +53,7 @@ export async function openFolder(path) {
   await readFrom("");
 }
 
-/** Show a file, by its encoded path, before the folder that it is in. */
+/** Show the file at a percent-encoded path in a dialog over its folder. */
 export async function openFile(path) {
   const file = decoded(path);
   const parent = file.slice(0, file.lastIndexOf("/")) || "/";
@@ -82,7 +82,7 @@ async function readOn() {
     const where = after ? `after=${encodeURIComponent(after)}` : `from=${encodeURIComponent(from)}`;
     const page = await ask("GET", `/page/list${encoded(folder)}?${where}`);
     if (reading !== asked) return;  // another folder was opened meanwhile
-    const isMore = entries.length > 0 && page.after !== null;  // at the end all is put in order
+    const isMore = entries.length > 0 && page.after !== null;  // the last page triggers a full sort
     entries = entries.concat(page.entries);
     after = page.after;
     if (isLost) note();
@@ -92,7 +92,7 @@ async function readOn() {
   } catch (error) {
     if (reading === asked) {
       isLost = true;
-      if (error.status === 403) session.user = await ask("GET", "/page/session");  // it was more
+      if (error.status === 403) session.user = await ask("GET", "/page/session");  // permissions may have been reduced
       showEntries();
       throw error;
     }
@@ -105,7 +105,7 @@ const nearEnd = new IntersectionObserver((seen) => {
   if (seen.at(-1).isIntersecting) find("more").click();
 }, { rootMargin: "2000px" });
 
-/** All of the folder is here: it can be put in order, and searched, without the grid. */
+/** Return whether the whole folder is loaded, so that it can be sorted and searched locally. */
 function isWhole() {
   return after === null && !from;
 }
@@ -121,14 +121,14 @@ function shown() {
 function showEntries(isMore = false) {
   const rows = shown();
   lay(folder, rows, isMore);
-  const isCut = entries.length >= MOST && after !== null;
+  const isCut = entries.length >= MAX_ROWS && after !== null;
   shownCount = rows.length;
   find("more").hidden = after === null || isCut;
   find("more").replaceChildren(isLost ? "Try again" : "Show more");
   find("cut").hidden = !isCut;
   find("listing").hidden = !rows.length;
   find("empty").hidden = Boolean(rows.length) || after !== null;
-  find("empty-text").replaceChildren(find("find").value ? "Nothing here has such a name." : "Nothing is here yet.");
+  find("empty-text").replaceChildren(find("find").value ? "No names match your search." : "This folder is empty.");
   for (const button of document.querySelectorAll("[data-order]")) {
     button.disabled = !isWhole();
     button.ariaPressed = isWhole() && button.dataset.order === (order ?? "name");
@@ -154,7 +154,7 @@ function showTools() {
   }
   find("tools").hidden = count > 0;
   find("selection").hidden = !count;
-  find("chosen-count").replaceChildren(`${count.toLocaleString()} chosen`);
+  find("chosen-count").replaceChildren(`${count.toLocaleString()} selected`);
   find("rename").disabled = find("share").disabled = count !== 1;
   const isAll = count > 0 && count >= shownCount;
   find("choose-all").checked = isAll;
@@ -184,21 +184,21 @@ async function again() {
   await readFrom("");
 }
 
-// What can be done
+// Actions
 
 find("new-folder").addEventListener("click", doing(async () => {
-  const answer = await askBack({
-    title: "New folder", yes: "Make it", fields: [{ name: "name", label: "Name" }],
+  const answer = await showDialog({
+    title: "New folder", yes: "Create", fields: [{ name: "name", label: "Name" }],
   });
   if (!answer) return;
   await ask("POST", "/page/folder", { path: within(folder, answer.name) });
   await again();
-  note("Made ", named(answer.name), ".");
+  note("Created ", named(answer.name), ".");
 }));
 
 find("rename").addEventListener("click", doing(async () => {
   const [{ name }] = allChosen();
-  const answer = await askBack({
+  const answer = await showDialog({
     title: "Rename", yes: "Rename", fields: [{ name: "target", label: "New name", value: name }],
   });
   if (!answer || answer.target === name) return;
@@ -217,14 +217,14 @@ find("move").addEventListener("click", doing(async () => {
   note("Moved ", called(found), " to ", make("a", { href: `#files${encoded(target)}` }, named(target)), ".");
 }));
 
-/** What is chosen, in a sentence. */
+/** Describe a selection for use in a sentence: one name, or a count. */
 function called(found) {
   return found.length === 1 ? named(found[0].name) : several(found.length, "entry", "entries");
 }
 
-/** Do something with the path of each of these that takes it out of the folder. */
+/** Move or remove each entry with `work`, and drop the rows of those that succeeded. */
 async function takeAway(found, work) {
-  const from = folder;  // another one may be opened meanwhile
+  const from = folder;  // the user may open another folder meanwhile
   const gone = new Set();
   try {
     for (const { name } of found) {
@@ -235,7 +235,7 @@ async function takeAway(found, work) {
     if (folder === from) {
       entries = entries.filter(({ name }) => !gone.has(name));
       choose(found.filter(({ name }) => !gone.has(name)));
-      showEntries();  // and the others stay where they are
+      showEntries();  // keeps the scroll position
     }
   }
 }
@@ -247,14 +247,14 @@ find("share").addEventListener("click", doing(async () => {
 
 find("remove").addEventListener("click", doing(async () => {
   const found = allChosen();
-  const yes = await askBack({
+  const yes = await showDialog({
     title: make("span", {}, "Remove ", called(found), "?"),
-    text: `${found.some(({ kind }) => kind === "folder") ? "Folders go with all that is in them. " : ""}The trash keeps it for a while.`,
+    text: `${found.some(({ kind }) => kind === "folder") ? "Folders are removed with all their contents. " : ""}Removed items can be restored from the trash until they expire.`,
     yes: "Remove",
   });
   if (!yes) return;
   await takeAway(found, (path) => ask("DELETE", `${address(path)}?recursive=yes`));
-  note("Removed. ", make("a", { href: "#trash" }, "See the trash"));
+  note("Removed. ", make("a", { href: "#trash" }, "Open the trash"));
 }));
 
 find("download").addEventListener("click", () => {
@@ -288,7 +288,7 @@ for (const over of ["dragleave", "drop"]) {
   addEventListener(over, () => document.body.classList.remove("takes"));
 }
 addEventListener("drop", doing(async (event) => {
-  event.preventDefault();  // the browser would open the file in place of the page
+  event.preventDefault();  // otherwise the browser navigates to the file
   const into = folder;
   if (!find("files").hidden && may("add", folder)) send(into, await dropped(event.dataTransfer));
 }));

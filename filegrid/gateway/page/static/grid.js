@@ -1,14 +1,14 @@
-// The machines: whether all is well, a picture of racks, servers and disks, and what came to pass.
+// The Grid view: overall health, racks, servers, disks, charts and the event log.
 
 import { drawCurves } from "./curves.js";
 import { draw } from "./icons.js";
-import { being, follow, grid, verdict } from "./live.js";
+import { describeWork, follow, grid, verdict } from "./live.js";
 import { offer } from "./operating.js";
 import { bytes, date, duration, find, make, several } from "./show.js";
 
 const NEARLY_FULL = 0.9;
 
-/** Of a node; `live` and those that only stand by are as they should be. */
+/** The colour of each node role, node state and disk state. */
 const COLOURS = {
   live: "green", leader: "green", standby: "green", coordinator: "green", member: "green", good: "green",
   draining: "yellow", drained: "off", readable: "yellow", suspect: "red", dead: "red", down: "red", lost: "red",
@@ -24,10 +24,11 @@ export async function openGrid() {
 
 function show() {
   if (find("grid").hidden) return;
-  const [state, , line] = verdict();
+  const [state, , line, detail = ""] = verdict();
   const heading = find("verdict").firstElementChild;
   find("verdict").dataset.state = state;
-  if (heading.textContent !== line) heading.replaceChildren(line);  // readers read out each change
+  if (heading.textContent !== line) heading.replaceChildren(line);  // screen readers announce every change
+  if (find("verdict-detail").textContent !== detail) find("verdict-detail").replaceChildren(detail);
   const { status } = grid;
   const isKnown = Boolean(status?.leader) && !grid.trouble;
   find("grid").classList.toggle("stale", !isKnown);
@@ -45,12 +46,12 @@ function showStatus(status) {
   find("reasons").replaceChildren(...[...status.because, ...status.warnings].map((text) => make("li", {}, text)));
   find("work").replaceChildren(...status.work.map(workLine));
   find("heads").replaceChildren(...[...status.heads, ...status.health].map((one) => node(one.name, one.role)));
-  if (!status.chunk_servers.length) return;  // nobody knows them while no head leads
+  if (!status.chunk_servers.length) return;  // only the leader knows the chunk servers
   const { bytes: free, replicas } = status.free;
   const sums = [
     [bytes(free), replicas ? `free for files with ${several(replicas, "replica")}` : "free on disks, before replication"],
     [status.files.toLocaleString(), `files, ${bytes(status.bytes)}`],
-    [status.chunks.healthy.toLocaleString(), `of ${several(status.chunks.total, "chunk")} with all replicas`],
+    [status.chunks.healthy.toLocaleString(), `of ${several(status.chunks.total, "chunk")} fully replicated`],
   ];
   find("sums").replaceChildren(...sums.map(([value, name]) =>
     make("div", {}, make("dt", {}, name), make("dd", {}, value))));
@@ -62,7 +63,7 @@ function showStatus(status) {
 
 function workLine(work) {
   const time = work.seconds_left && !work.waits_for ? `, about ${duration(work.seconds_left)}` : "";
-  return make("li", {}, make("b", {}, being(work)), make("small", {}, ` ${bytes(work.bytes_left)} left${time}`));
+  return make("li", {}, make("b", {}, describeWork(work)), make("small", {}, ` ${bytes(work.bytes_left)} left${time}`));
 }
 
 function node(name, state, ...more) {
@@ -74,13 +75,13 @@ function node(name, state, ...more) {
 function server(one) {
   const disks = one.disks.length ? one.disks : [{ ...one, path: "", state: "good", trouble: "" }];
   const trouble = one.reason || disks.map((disk) => disk.trouble).find(Boolean) || "";
-  const busy = `${bytes(one.free_bytes)} free, ${Math.round(one.cpu_percent)} % busy`;
+  const busy = `${bytes(one.free_bytes)} free, ${Math.round(one.cpu_percent)}% CPU`;
   const item = node(one.name, one.state, picture(disks), make("small", {}, trouble || busy));
   if (trouble && one.state === "live") item.dataset.state = "yellow";
   return item;
 }
 
-/** The disks beside each other: colour by state, fill by use. */
+/** Draw one bar per disk. The colour shows its state, and the fill shows the space used. */
 function picture(disks) {
   const part = 100 / disks.length;
   const bars = disks.flatMap((disk, index) => {

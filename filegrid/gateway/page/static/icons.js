@@ -1,4 +1,4 @@
-// Pictures of one line each, drawn in the colour of the text beside them.
+// Line icons, drawn in the colour of the surrounding text.
 
 const PATHS = {
   close: "M6 6l12 12M18 6 6 18",
@@ -19,7 +19,7 @@ const PATHS = {
 
 const SVG = "http://www.w3.org/2000/svg";
 
-/** An element of SVG with these attributes. */
+/** Create an SVG element with the given attributes and children. */
 export function draw(tag, attributes, ...children) {
   const element = document.createElementNS(SVG, tag);
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
@@ -27,7 +27,7 @@ export function draw(tag, attributes, ...children) {
   return element;
 }
 
-/** For eyes alone: the words beside it say the same. */
+/** Create a decorative icon. It is hidden from screen readers, because its label says the same. */
 export function icon(name) {
   return draw("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": "true" },
     draw("path", { d: PATHS[name] }));

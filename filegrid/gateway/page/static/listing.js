@@ -1,4 +1,4 @@
-// The rows of a folder: as many as there are, with elements for those near the screen alone.
+// A virtualized list of a folder's entries: only rows near the viewport have DOM elements.
 
 import { encoded, within } from "./ask.js";
 import { icon } from "./icons.js";
@@ -7,11 +7,11 @@ import { bytes, date, find, make, named } from "./show.js";
 const BLOCK_ROWS = 50;
 
 const box = find("entries");
-const chosen = new Map();  // entries by their names
+const chosen = new Map();  // the selected entries, by name
 
 let folder = "/";
 let entries = [];
-let last = 0;  // the row that was chosen last
+let last = 0;  // the row clicked last, where a shift-click range starts
 
 const near = new IntersectionObserver((seen) => {
   for (const { target, isIntersecting } of seen) {
@@ -21,9 +21,11 @@ const near = new IntersectionObserver((seen) => {
   }
 }, { rootMargin: "600px" });
 
-/** Show these entries of a folder, and forget what was chosen in another one.
+/**
+ * Show a folder's entries. Changing folders clears the selection.
  *
- * @param isMore whether they are those that are shown already, with more behind them. */
+ * @param isMore whether `found` only appends to the entries already shown.
+ */
 export function lay(path, found, isMore = false) {
   if (path !== folder) chosen.clear();
   const first = isMore ? Math.floor(entries.length / BLOCK_ROWS) : 0;
@@ -56,7 +58,7 @@ const PICTURE = /\.(avif|bmp|gif|jpe?g|png|svg|webp)$/i;
 function row(entry, index) {
   const isFolder = entry.kind === "folder";
   const tick = make("input", {
-    type: "checkbox", checked: chosen.has(entry.name), ariaLabel: `Choose ${entry.name}`,
+    type: "checkbox", checked: chosen.has(entry.name), ariaLabel: `Select ${entry.name}`,
   });
   tick.index = index;
   const picture = isFolder ? "folder" : PICTURE.test(entry.name) ? "picture" : "file";
@@ -73,9 +75,9 @@ function row(entry, index) {
   return line;
 }
 
-// Choosing
+// Selection
 
-/** Called whenever something else is chosen. */
+/** Holds the callback for changes to the selection. */
 export const choice = { changed() {} };
 
 export function allChosen() {

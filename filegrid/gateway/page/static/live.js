@@ -1,61 +1,64 @@
-// How the grid is, as it comes: one stream of server-sent events while the page is in sight.
+// Live grid status, from one stream of server-sent events.
 //
-// A browser opens six connections to one address, whatever the number of its pages. So a page that
-// nobody sees holds none.
+// Browsers allow six connections per origin across all tabs, so a hidden tab closes its stream.
 
 import { ask, session } from "./ask.js";
-import { duration, sentence } from "./show.js";
+import { duration, sentence, several } from "./show.js";
 
-const AGAIN_SECONDS = 5;
-const MOST_POINTS = 360;
+const RETRY_SECONDS = 5;
+const MAX_POINTS = 360;
 
-/** What is known: `status` is undefined before the first answer, and null where no head answers;
- * `events` is null for who may not know them; `trouble` is why nothing more is told. */
+/**
+ * The latest known state of the grid.
+ *
+ * `status` is undefined before the first update, and null if no head responds. `events` is null if
+ * the user may not read the event log. `trouble` is the reason why updates have stopped.
+ */
 export const grid = { status: undefined, events: null, points: [], trouble: "" };
 
 const listeners = new Set();
 let source = null;
 let waiting = 0;
 
-/** Call `listener` whenever something has changed, and now where something is known. */
+/** Call `listener` on every change, and immediately if a state is already known. */
 export function follow(listener) {
   listeners.add(listener);
   if (grid.status !== undefined || grid.trouble) listener();
 }
 
-function tell(changes) {
+function update(changes) {
   Object.assign(grid, changes);
   for (const listener of listeners) listener();
 }
 
-const HEARD = {
-  past: (points) => tell({ points, events: null }),  // whoever is here now may know less
+const HANDLERS = {
+  past: (points) => update({ points, events: null }),  // the user's permissions may have changed
   state({ status, point }) {
-    const points = point ? [...grid.points, point].slice(-MOST_POINTS) : grid.points;
-    tell({ status, points, trouble: "" });
+    const points = point ? [...grid.points, point].slice(-MAX_POINTS) : grid.points;
+    update({ status, points, trouble: "" });
   },
-  events: (events) => tell({ events }),
+  events: (events) => update({ events }),
 };
 
 export function watch() {
   stop();
   source = new EventSource("/page/live");
-  for (const [kind, hear] of Object.entries(HEARD)) {
+  for (const [kind, hear] of Object.entries(HANDLERS)) {
     source.addEventListener(kind, ({ data }) => hear(JSON.parse(data)));
   }
   source.addEventListener("ended", () => session.ended());
   source.addEventListener("error", () => {
-    tell({ trouble: "The gateway does not answer." });
-    // Where it was refused the browser does not try again. Then to ask says why.
+    update({ trouble: "The gateway is not responding." });
+    // Browsers do not reconnect after an HTTP error. An ordinary request reveals the reason.
     if (source?.readyState === EventSource.CLOSED) ask("GET", "/page/session", undefined, 10).then(later, later);
   });
 }
 
 function later(error) {
   if (error.status === 401) return;
-  if (error.message) tell({ trouble: error.message });
+  if (error.message) update({ trouble: error.message });
   clearTimeout(waiting);
-  waiting = setTimeout(watch, AGAIN_SECONDS * 1000);
+  waiting = setTimeout(watch, RETRY_SECONDS * 1000);
 }
 
 export function stop() {
@@ -69,35 +72,67 @@ document.addEventListener("visibilitychange", () => {
   else if (!document.getElementById("top").hidden) watch();
 });
 
-/** What goes on by itself, and how that is said where it cannot go on. */
+/** The text for each kind of background work: while it runs, and while it is blocked. */
 const WORK = {
-  repair: ["Missing replicas are being made", "Repair waits"],
-  spread: ["Replicas are being spread over racks", "Spreading over racks waits"],
-  drain: ["is being emptied", "cannot be emptied yet"],
-  balance: ["Disks are being balanced", "Balancing waits"],
+  repair: ["Re-replicating chunks", "Repair is waiting"],
+  spread: ["Spreading replicas across racks", "Spreading replicas across racks is waiting"],
+  drain: ["is draining", "cannot be drained yet"],
+  balance: ["Rebalancing disks", "Rebalancing is waiting"],
 };
 
-export function being({ kind, server, waits_for: reason }) {
+export function describeWork({ kind, server, waits_for: reason }) {
   const words = WORK[kind]?.[reason ? 1 : 0] ?? kind;
   return (kind === "drain" ? `${server} ${words}` : words) + (reason ? `: ${reason}` : "");
 }
 
-/** Whether all is well, and if not, what is being done about it: a colour, a few words, a line. */
+const LIST = new Intl.ListFormat("en");
+const MAX_NAMED = 3;
+
+/** Return the sentence that names the nodes that are down, or "" if there are none. */
+function describeDown({ heads, health, chunk_servers: servers }) {
+  const names = [...heads, ...health, ...servers]
+    .filter(({ role, state }) => role === "down" || state === "dead").map(({ name }) => name);
+  if (names.length > MAX_NAMED) return `${names.length} nodes are down. `;
+  return names.length ? `${LIST.format(names)} ${names.length === 1 ? "is" : "are"} down. ` : "";
+}
+
+/** Return a sentence for each group of under-replicated chunks. Files differ in their target, so it is not named. */
+function describeChunks({ chunks }) {
+  return chunks.short.map(({ chunks: count, replicas }) =>
+    `${several(count, "chunk has", "chunks have")} ${replicas ? `only ${several(replicas, "replica")}` : "no replica"}.`);
+}
+
+/** Return what the grid is doing about a problem, or what the operator has to do. */
+function describeRemedy({ chunks, chunk_servers: servers }, work) {
+  const dead = servers.filter(({ state }) => state === "dead");
+  const live = servers.filter(({ state }) => state === "live");
+  const needsServer = chunks.short.length && chunks.short.every(({ replicas }) => replicas >= live.length);
+  if (needsServer && dead.length) {
+    const names = dead.length === 1 ? dead[0].name : "the servers that are down";
+    return `Start ${names} or add a server so that the missing replicas can be restored.`;
+  }
+  if (!work) return "";
+  const left = !work.waits_for && work.seconds_left >= 60 ? `, about ${duration(work.seconds_left)} left` : "";
+  return `${describeWork(work)}${left}.`;
+}
+
+/** Summarize the grid's health as [colour, short label, headline, optional details]. */
 export function verdict() {
   const { status, trouble } = grid;
-  if (trouble) return ["red", "No answer", `${sentence(trouble)} This page goes on asking.`];
-  if (status === undefined) return ["unknown", "Looking …", "Asking the grid …"];
-  if (status === null) return ["red", "No answer", "No head can be reached, and nothing can be read or changed."];
+  if (trouble) return ["red", "No response", sentence(trouble), "This page keeps retrying."];
+  if (status === undefined) return ["unknown", "Loading …", "Loading the grid's status …"];
+  if (status === null) return ["red", "No response", "No head is reachable.", "Files cannot be read or changed."];
   if (!status.leader) {
-    return ["red", "No leader", "No head leads, so nothing can be changed. The heads elect one as soon as most of them are there."];
+    return ["red", "No leader", "The grid has no leader and cannot accept changes.",
+      "The heads elect a leader as soon as a majority of them is running."];
   }
   const work = status.work.find((one) => !one.waits_for) ?? status.work[0];
-  const isMended = Boolean(work && !work.waits_for);
-  const left = isMended && work.seconds_left >= 60 ? `, about ${duration(work.seconds_left)} left` : "";
-  const done = work ? ` ${being(work)}${left}.` : "";
+  const label = work && !work.waits_for ? "Recovering" : "Needs attention";
+  const down = describeDown(status);
+  const detail = [...describeChunks(status), describeRemedy(status, work)].join(" ").trim();
   return {
-    green: ["green", "All is well", "All is well."],
-    yellow: ["yellow", isMended ? "Being mended" : "Needs a look", `No file is lost, but not all is as it should be.${done}`],
-    red: ["red", "Files missing", `Some files cannot be read now.${done}`],
-  }[status.condition] ?? ["unknown", "Looking …", "The grid is still finding out how it is."];
+    green: ["green", "Healthy", "The grid is healthy."],
+    yellow: ["yellow", label, `${down || "The grid is degraded. "}No data is lost.`, detail],
+    red: ["red", "Data unavailable", `${down}Some files cannot be read.`, detail],
+  }[status.condition] ?? ["unknown", "Checking …", "The grid's health is not known yet."];
 }

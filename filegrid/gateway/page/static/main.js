@@ -1,4 +1,4 @@
-// Who is here, and which view he sees: the address has it after the #.
+// Entry point: login, and routing to the view named in the URL fragment.
 
 import "./icons.js";
 import { openAccess } from "./access.js";
@@ -7,11 +7,11 @@ import { isHere, openFile, openFolder } from "./files.js";
 import { openGrid } from "./grid.js";
 import { follow, stop, verdict, watch } from "./live.js";
 import { closeSheet } from "./sheet.js";
-import { complain, doing, find, make, note, sentence } from "./show.js";
+import { doing, find, make, note, sentence, showError } from "./show.js";
 import { openTrash } from "./trash.js";
 
 const VIEWS = { files: openFolder, grid: openGrid, access: openAccess, trash: openTrash };
-const AGAIN_SECONDS = 5;
+const RETRY_SECONDS = 5;
 
 async function begin() {
   const user = await ask("GET", "/page/session", undefined, 10);
@@ -67,7 +67,7 @@ function logIn(access_key, secret_key) {
 
 find("log-out").addEventListener("click", doing(async () => {
   await ask("DELETE", "/page/session");
-  location.reload();  // nothing of what was seen is left
+  location.reload();  // clears the user's data from the page
 }));
 
 addEventListener("hashchange", doing(async () => {
@@ -85,7 +85,7 @@ follow(() => {
 
 async function beginSoon() {
   try {
-    const [, secret] = /^#enter\/([\w-]+)$/.exec(location.hash) ?? [];  // of `filegrid page`
+    const [, secret] = /^#enter\/([\w-]+)$/.exec(location.hash) ?? [];  // from the URL that `filegrid page` prints
     if (secret) {
       history.replaceState(null, "", "/");
       await logIn("", secret);
@@ -94,12 +94,12 @@ async function beginSoon() {
   } catch (error) {
     if (error.status === 401) return;
     if (!find("top").hidden) {
-      complain(error.message);
+      showError(error.message);
       return;
     }
     find("waiting").hidden = false;
-    find("waiting").replaceChildren(`${sentence(error.message)} This page goes on asking.`);
-    setTimeout(beginSoon, AGAIN_SECONDS * 1000);  // the grid may come back
+    find("waiting").replaceChildren(`${sentence(error.message)} Retrying …`);
+    setTimeout(beginSoon, RETRY_SECONDS * 1000);  // the grid may recover
   }
 }
 

@@ -1,16 +1,16 @@
-// Where files and folders are to go: a path to type, with the folders below it to choose.
+// The Move dialog: a path field, with a list of subfolders to pick from.
 
 import { ask, encoded, within } from "./ask.js";
 import { icon } from "./icons.js";
-import { askBack, make, named } from "./show.js";
+import { make, named, showDialog } from "./show.js";
 
 const TYPING_SECONDS = 0.3;
 
-/** Ask for a folder, beginning at one; null where the answer is no. */
+/** Ask for a destination folder, starting at `start`. Return null if the user cancels. */
 export async function askFolder(title, start) {
-  const list = make("ul", { className: "choices", ariaLabel: "Folders there" });
-  const asking = askBack({
-    title, yes: "Move here", fields: [{ name: "folder", label: "To the folder", value: start }], more: list,
+  const list = make("ul", { className: "choices", ariaLabel: "Subfolders" });
+  const asking = showDialog({
+    title, yes: "Move here", fields: [{ name: "folder", label: "Destination folder", value: start }], more: list,
   });
   const input = list.closest("form").elements.folder;
   let typing = 0;
@@ -26,7 +26,7 @@ export async function askFolder(title, start) {
   return (await asking)?.folder.replace(/(?<=.)\/+$/, "") ?? null;
 }
 
-/** Show the folders of one, and the way up. Of a very long one those of its first page. */
+/** List the parent and the subfolders of `path`. Only the first page of a large folder is read. */
 async function offer(list, path, go) {
   const asked = list.asked = {};
   const folder = path.replace(/(?<=.)\/+$/, "");

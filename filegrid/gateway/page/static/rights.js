@@ -1,11 +1,11 @@
-// What one may do, for the buttons; the grid decides in any case.
+// Permission checks that decide which buttons to show. The heads enforce the permissions.
 
 import { session } from "./ask.js";
 import { grid } from "./live.js";
 
 const LEVELS = ["read", "add", "change", "manage"];
 
-/** Whether one may do this at a path. */
+/** Return whether the user has the permission `needed` at a path. */
 export function may(needed, path) {
   const { grants } = session.user;
   if (grants === null) return true;
@@ -13,7 +13,7 @@ export function may(needed, path) {
   return held.some(({ level }) => LEVELS.indexOf(level) >= LEVELS.indexOf(needed));
 }
 
-/** Whether nothing is granted to anybody, so that all may do all. */
+/** Return whether the grid has no grants, so that every user has full access. */
 export function isOpen() {
   return session.user.is_operator ? Boolean(grid.status?.rights.open) : session.user.grants === null;
 }

@@ -1,4 +1,4 @@
-// Files that somebody sends who has a link: one after the other, a line for each.
+// The page of an upload link. Files are uploaded one at a time, each with a status line.
 
 import { bytes, find, make, named, several } from "./show.js";
 
@@ -17,21 +17,21 @@ function send(files) {
       state.replaceChildren(text);
       left -= 1;
       received += text === "received";
-      find("told").replaceChildren(left ? `${several(left, "file")} to go` : `${several(received, "file")} received`);
+      find("told").replaceChildren(left ? `${several(left, "file")} left` : `${several(received, "file")} received`);
     });
   }
 }
 
-/** What became of it. */
+/** Upload a file and return the text for its status line. */
 function put(file, state) {
   return new Promise((resolve) => {
-    const request = new XMLHttpRequest();  // fetch does not tell how much was sent
+    const request = new XMLHttpRequest();  // fetch does not report upload progress
     request.open("PUT", here + encodeURIComponent(file.name));
     request.upload.onprogress = ({ loaded }) =>
       state.replaceChildren(`${bytes(loaded)} of ${bytes(file.size)}`);
     request.onload = () =>
       resolve(request.status < 300 ? "received" : `not received: ${request.responseText.trim()}`);
-    request.onerror = () => resolve("not received: the connection broke off; send it again");
+    request.onerror = () => resolve("not received: the connection was lost; upload the file again");
     request.send(file);
   });
 }
@@ -49,13 +49,13 @@ for (const over of ["dragleave", "drop"]) {
   addEventListener(over, () => document.body.classList.remove("takes"));
 }
 addEventListener("drop", (event) => {
-  event.preventDefault();  // the browser would open the file in place of the page
+  event.preventDefault();  // otherwise the browser navigates to the file
   const items = [...event.dataTransfer.items].filter(({ kind }) => kind === "file");
   const files = items.filter((item) => !item.webkitGetAsEntry()?.isDirectory).map((item) => item.getAsFile());
-  if (files.length < items.length) find("told").replaceChildren("A folder cannot be sent. Send the files in it.");
+  if (files.length < items.length) find("told").replaceChildren("Folders cannot be uploaded here. Upload their files instead.");
   send(files);
 });
 
 addEventListener("beforeunload", (event) => {
-  if (left) event.preventDefault();  // the browser asks whether to leave
+  if (left) event.preventDefault();  // makes the browser confirm before leaving
 });

@@ -1,7 +1,7 @@
-// One file: what is in it, as far as a browser can show that, where it lies, and who may touch it.
+// The file dialog: a preview of one file, the location of its replicas, and its permissions.
 //
-// Nothing of a file runs here. Pictures, sound and film are elements that know no scripts, text is
-// text, and a PDF is in the browser's own viewer.
+// A file's content is never executed. Images, audio and video use elements that run no scripts,
+// text is inserted as text, and PDFs open in the browser's own viewer.
 
 import { address, ask, encoded } from "./ask.js";
 import { grid } from "./live.js";
@@ -14,11 +14,11 @@ const TEXT = /^text\/|^application\/(json|ld\+json|javascript|sql|toml|xml|x-sh|
 
 let shown = null;
 
-/** @param before the path of the file before it, and `after` that of the next one, if there are. */
+/** Open the dialog for a file. `before` and `after` are the paths of the adjacent files, if any. */
 export async function openSheet(path, before, after) {
   const asked = shown = { path };
   const about = await ask("GET", `/page/about${encoded(path)}`);
-  if (shown !== asked) return;  // it was closed, or another one opened
+  if (shown !== asked) return;  // the dialog was closed, or shows another file
   find("sheet-name").replaceChildren(named(path.slice(path.lastIndexOf("/") + 1)));
   find("sheet-download").href = address(path);
   for (const [id, target] of [["sheet-before", before], ["sheet-after", after]]) {
@@ -32,11 +32,11 @@ export async function openSheet(path, before, after) {
   if (shown === asked) find("sheet-view").replaceChildren(view);
 }
 
-/** Whether it was open. */
+/** Close the dialog, and return whether it was open. */
 export function closeSheet() {
   const wasOpen = find("sheet").open;
   shown = null;
-  find("sheet-view").replaceChildren();  // sound ends
+  find("sheet-view").replaceChildren();  // stops playback
   find("sheet").close();
   return wasOpen;
 }
@@ -58,19 +58,19 @@ find("sheet").addEventListener("keydown", ({ key, target }) => {
 async function viewOf({ path, type, size, kind }) {
   const src = address(path);
   const name = path.slice(path.lastIndexOf("/") + 1);
-  const none = make("p", { className: "hint" }, "There is no preview of such a file.");
+  const none = make("p", { className: "hint" }, "No preview is available for this file type.");
   const [, medium] = /^(image|audio|video)\//.exec(type) ?? [];
   if (medium) {
     const view = medium === "image" ? make("img", { src, alt: name }) : make(medium, { src, controls: true });
-    view.addEventListener("error", () => view.replaceWith(none));  // browsers know some kinds alone
+    view.addEventListener("error", () => view.replaceWith(none));  // the browser may not support the format
     return view;
   }
   if (type === "application/pdf") return make("iframe", { src, title: name });
   const text = kind === "file" && TEXT.test(type) ? await textOf(src, size, type) : null;
-  return text === null ? none : make("pre", { tabIndex: 0 }, text || "It is empty.");
+  return text === null ? none : make("pre", { tabIndex: 0 }, text || "This file is empty.");
 }
 
-/** The beginning of a file; null where it is no text. */
+/** Return the start of a file as text, or null if the file is binary or cannot be read. */
 async function textOf(src, size, type) {
   const headers = size > TEXT_BYTES ? { Range: `bytes=0-${TEXT_BYTES - 1}` } : {};
   const answer = await fetch(src, { headers });
@@ -78,11 +78,11 @@ async function textOf(src, size, type) {
   const data = await answer.arrayBuffer();
   let text;
   try {
-    // What is cut off in the middle of a letter is no fault.
+    // Streaming mode tolerates a range that ends in the middle of a character.
     text = new TextDecoder("utf-8", { fatal: true }).decode(data, { stream: true });
   } catch {
     if (!type.startsWith("text/")) return null;
-    text = new TextDecoder("windows-1252").decode(data);  // as spreadsheets still write it
+    text = new TextDecoder("windows-1252").decode(data);  // spreadsheets still export this encoding
   }
   return text.includes("\0") ? null : size > TEXT_BYTES ? `${text}\n…` : text;
 }
@@ -90,41 +90,41 @@ async function textOf(src, size, type) {
 function facts(about) {
   const found = [
     ["Size", bytes(about.size)],
-    ["Changed", date(about.changed)],
-    ["Type", about.type || "not known"],
+    ["Modified", date(about.changed)],
+    ["Type", about.type || "unknown"],
     ["Path", named(about.path)],
-    ["Kept on", replicas(about)],
-    ["Who may touch it", people(about)],
+    ["Stored on", replicas(about)],
+    ["Access", people(about)],
   ];
   return [make("dl", {}, ...found.flatMap(([name, value]) => [make("dt", {}, name), make("dd", {}, value)]))];
 }
 
 function replicas({ size, servers, chunks, fewest, replication }) {
-  if (!chunks) return `the heads alone${size ? ", until chunk servers take it" : ": it is empty"}`;
+  if (!chunks) return `the heads only${size ? ", until it is flushed to chunk servers" : " (the file is empty)"}`;
   const known = new Map((grid.status?.chunk_servers ?? []).map((one) => [one.name, one]));
   const list = make("ul", { className: "nodes" }, ...Object.entries(servers).map(([name, count]) => {
-    const part = count < chunks ? ` ${Math.round((100 * count) / chunks)} %` : "";
+    const part = count < chunks ? ` ${Math.round((100 * count) / chunks)}%` : "";
     const item = make("li", { title: known.get(name)?.rack ?? "" }, name, make("small", {}, part));
     item.dataset.state = known.get(name)?.state ?? "unknown";
     return item;
   }));
   const words = fewest >= replication
-    ? `${several(replication, "good replica")} of all of it`
-    : `${several(fewest, "good replica")} of some of it, and ${replication} are wanted: more are made`;
+    ? `Fully replicated (${several(replication, "replica")})`
+    : `Some chunks have ${fewest} of ${several(replication, "replica")} and need repair`;
   return make("div", {}, list, make("small", {}, words));
 }
 
 const MAY = {
-  read: "may read it", add: "may read it", change: "may change it", manage: "may change it, and grant rights",
+  read: "can read", add: "can read", change: "can change", manage: "can change and grant access",
 };
 
 function people({ grants }) {
   if (!grants.length) {
     return isOpen()
-      ? "Everybody who has a key or a certificate: nothing is granted yet"
-      : "Operators, and others whom you may not know";
+      ? "Anyone with a key or a certificate (there are no grants yet)"
+      : "Operators, and any users whose grants you cannot see";
   }
   return make("ul", {}, ...grants.map(({ who, level, path }) =>
-    make("li", {}, make("b", {}, who === "*" ? "Everybody" : named(who)), ` ${MAY[level] ?? level}`,
-      make("small", {}, path === "/" ? "" : " by ", path === "/" ? "" : named(path)))));
+    make("li", {}, make("b", {}, who === "*" ? "Everyone" : named(who)), ` ${MAY[level] ?? level}`,
+      make("small", {}, path === "/" ? "" : " through ", path === "/" ? "" : named(path)))));
 }

@@ -1,17 +1,16 @@
-// What the views share: elements, words, and asking back. Text only ever becomes text nodes.
+// Shared helpers: elements, formatting, notifications and dialogs. Text is only inserted as text
+// nodes.
 
 export const find = (id) => document.getElementById(id);
 
-/** An element with these properties and children; strings among them become text. */
+/** Create an element with the given properties and children. String children become text nodes. */
 export function make(tag, properties = {}, ...children) {
   const element = Object.assign(document.createElement(tag), properties);
   element.append(...children);
   return element;
 }
 
-/**
- * A name of a file for eyes: what would move the text around it, or break its line, is made visible.
- */
+/** Render a file name. Control and bidirectional characters are replaced by visible symbols. */
 export function named(name) {
   const visible = name
     .replace(/[\u202a-\u202e\u2066-\u2069\u0080-\u009f\u2028\u2029]/g, "\ufffd")
@@ -20,20 +19,21 @@ export function named(name) {
   return make("bdi", {}, visible);
 }
 
-/** An error of the grid as a sentence of its own. */
+/** Format an error message as a sentence. */
 export function sentence(text) {
   return `${text[0].toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`;
 }
 
-const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
+const UNITS = ["bytes", "kB", "MB", "GB", "TB", "PB", "EB"];
 
+/** Format a size in powers of 1000, as the command line does. */
 export function bytes(count) {
   let unit = 0;
-  while (count >= 1024 && unit < UNITS.length - 1) {
-    count /= 1024;
+  while (count >= 1000 && unit < UNITS.length - 1) {
+    count /= 1000;
     unit += 1;
   }
-  return `${unit && count < 10 ? count.toFixed(1) : Math.round(count)} ${UNITS[unit]}`;
+  return unit ? `${count.toFixed(1)} ${UNITS[unit]}` : several(Math.round(count), "byte");
 }
 
 export function several(count, one, many = `${one}s`) {
@@ -46,7 +46,7 @@ export function date(seconds) {
   return DATE.format(seconds * 1000);
 }
 
-/** About how long: the greatest unit alone. */
+/** Format a duration, rounded to its largest unit. */
 export function duration(seconds) {
   for (const [length, unit] of [[86400, "day"], [3600, "hour"], [60, "minute"]]) {
     if (seconds >= length) return several(Math.round(seconds / length), unit);
@@ -57,7 +57,7 @@ export function duration(seconds) {
 const NOTE_SECONDS = 8;
 let fading = 0;
 
-/** Say that something was done. */
+/** Show a notification for a few seconds. Without arguments, clear the current one. */
 export function note(...text) {
   clearTimeout(fading);
   find("error").replaceChildren();
@@ -66,26 +66,26 @@ export function note(...text) {
   if (text.length) fading = setTimeout(note, NOTE_SECONDS * 1000);
 }
 
-/** Say what went wrong, until something else is done. */
-export function complain(...text) {
+/** Show an error until the next action. */
+export function showError(...text) {
   note();
   find("error").replaceChildren(...text);
   raise(true);
 }
 
-/** Above all that is open now, dialogs among it. */
+/** Reopen the notification popover, so that it appears above any open dialog. */
 function raise(isNeeded) {
   find("notes").hidePopover();
   if (isNeeded) find("notes").showPopover();
 }
 
-/** What a button or a form does, with its errors shown. */
+/** Wrap an event handler so that its errors are shown to the user. */
 export function doing(work) {
   return async (event) => {
     try {
       await work(event);
     } catch (error) {
-      complain(error.message);
+      showError(error.message);
     }
   };
 }
@@ -93,15 +93,15 @@ export function doing(work) {
 let asked = null;
 
 /**
- * Ask back. Gives what was entered, by the names of the fields; null where the answer is no.
+ * Show a dialog. Return the entered values by field name, or null if the user cancels.
  *
- * A field is {name, label, value, hint}, with `choices`, as [value, text], where it is one of them.
- * `more` comes below them. Who asks while another question is open waits for its answer: nobody
- * shall say yes to what was put under his hand.
+ * A field is {name, label, value, hint}. A drop-down also has `choices`, a list of [value, text].
+ * `more` is shown below the fields. If another dialog is open, this one waits for it to close, so
+ * that a click never confirms a question that the user has not seen.
  */
-export async function askBack({ title, text = "", yes, no = "Cancel", fields = [], more = "" }) {
+export async function showDialog({ title, text = "", yes, no = "Cancel", fields = [], more = "" }) {
   while (asked) await asked;
-  note();  // an error of what was done before is none of this
+  note();  // clear any error from an earlier action
   const dialog = find("dialog");
   find("dialog-title").replaceChildren(title);
   find("dialog-text").replaceChildren(text);
@@ -132,8 +132,8 @@ function field({ name, label, value = "", hint = "", choices }) {
   return make("label", {}, label, input, make("small", {}, hint));
 }
 
-/** Show what is to be copied, as [name, text]. */
-export async function tell(title, lines) {
+/** Show a dialog of values with Copy buttons. `lines` is a list of [label, value]. */
+export async function showValues(title, lines) {
   const text = make("span", { className: "told" }, ...lines.flatMap(([name, value]) => {
     const copy = make("button", { type: "button", className: "quiet" }, "Copy");
     copy.addEventListener("click", doing(async () => {
@@ -142,5 +142,5 @@ export async function tell(title, lines) {
     }));
     return [make("small", {}, name), make("code", { tabIndex: 0 }, value), copy];
   }));
-  await askBack({ title, text, yes: "Done", no: "" });
+  await showDialog({ title, text, yes: "Done", no: "" });
 }

@@ -1,17 +1,17 @@
-// What was removed or replaced, the latest first.
+// The Trash view: removed and replaced entries, newest first.
 
 import { ask, encoded } from "./ask.js";
 import { may } from "./rights.js";
-import { askBack, bytes, date, doing, duration, find, make, named, note, sentence, several } from "./show.js";
+import { bytes, date, doing, duration, find, make, named, note, sentence, several, showDialog } from "./show.js";
 
 export async function openTrash() {
   const list = find("trashed");
-  find("trash-note").replaceChildren("Looking …");
+  find("trash-note").replaceChildren("Loading …");
   const { entries } = await ask("GET", "/page/trash");
   list.replaceChildren(...entries.map(row));
   list.hidden = !entries.length;
   find("trash-note").replaceChildren(entries.length
-    ? "What was removed or replaced, the latest first. It is kept for a while, and can be restored."
+    ? "Removed and replaced items, newest first. They can be restored until they expire."
     : "The trash is empty.");
 }
 
@@ -21,12 +21,12 @@ function row(entry) {
     const path = await restore(entry).finally(openTrash);
     if (!path) return;
     const folder = path.slice(0, path.lastIndexOf("/")) || "/";
-    note(make("a", { href: `#files${encoded(folder)}` }, named(path)), " is there again.");
+    note(make("a", { href: `#files${encoded(folder)}` }, named(path)), " was restored.");
   }));
   button.hidden = !may("change", entry.path);
   const size = entry.kind === "folder" ? several(entry.files, "file") : bytes(entry.bytes);
   return make("li", {}, named(entry.path),
-    make("small", {}, `${size}, removed ${date(entry.removed)}, kept for ${duration(entry.left_seconds)}`), button);
+    make("small", {}, `${size}, removed ${date(entry.removed)}, expires in ${duration(entry.left_seconds)}`), button);
 }
 
 const CHOICES = [
@@ -70,7 +70,7 @@ function askPath(entry, error, last) {
   const suggested = isTaken
     ? entry.path.replace(/(?<=[^/])(\.[^./]+)?$/, " (restored)$1")
     : entry.path.slice(entry.path.lastIndexOf("/"));
-  return askBack({
+  return showDialog({
     title: make("span", {}, "Restore ", named(entry.path)),
     text: last.target ? sentence(error.message) : isTaken ? "This path is in use." : "Its folder no longer exists.",
     yes: "Restore",

@@ -1,39 +1,44 @@
-// Files on their way into the grid: some at a time, with one bar for all of them.
+// The upload queue: several files at a time, with one progress bar for all.
 //
-// A large file goes in pieces. Where the connection is lost it goes on with the piece that was under
-// way as soon as it can, also when the page was closed meanwhile and the file is chosen again.
+// A large file is uploaded in parts. After a lost connection, the upload resumes with the
+// interrupted part. It also resumes if the page was closed and the user selects the same file
+// again.
 
 import { address, ask, session, within } from "./ask.js";
 import { bytes, find, make, named, note, several } from "./show.js";
 
-const AT_ONCE = 4;
+const CONCURRENCY = 4;
 
-/** Larger files go in pieces; the gateway says how long these are. */
+/** Files above this size are uploaded in parts. The gateway chooses the part size. */
 const WHOLE_BYTES = 64 * 1024 * 1024;
 
-/** A larger file is not sent before it is clear that it replaces nothing: the gateway would have to
- * break the connection off to say so. */
+/**
+ * For files above this size, check first that the target does not exist. The gateway could only
+ * reject such an upload by closing the connection.
+ */
 const SENT_ANYWAY_BYTES = 128 * 1024;
 
-const MOST_WAIT_SECONDS = 30;
-const THERE = "there is a file of this name";
+const MAX_BACKOFF_SECONDS = 30;
+const EXISTS = "a file with this name already exists";
 
-/** Called once nothing is on its way any more. */
+/** Holds the callback for when the queue becomes empty. */
 export const sent = { all() {} };
 
 let waiting = [];
-const running = new Set();  // how many bytes of each file were sent, and what stops it
-const failed = new Map();  // lines, with what each tells of
+const running = new Set();  // the progress and the stop function of each running upload
+const failed = new Map();  // the failed uploads, by their list element
 let done = { files: 0, bytes: 0 };
 let total = { files: 0, bytes: 0 };
 
-/** Send files into a folder, each as {file, path}, its path below the folder; a file that is null
- * stands for an empty folder. */
+/**
+ * Queue files for upload into a folder. Each is {file, path}, with `path` relative to the folder. A
+ * null `file` stands for an empty folder.
+ */
 export function send(folder, files) {
   for (const { file, path } of files) {
     add({ file, path: within(folder, path), replaces: false });
   }
-  goOn();
+  advance();
 }
 
 function add(job) {
@@ -42,8 +47,8 @@ function add(job) {
   total.bytes += job.file?.size ?? 0;
 }
 
-function goOn() {
-  while (waiting.length && running.size < AT_ONCE) start(waiting.shift());
+function advance() {
+  while (waiting.length && running.size < CONCURRENCY) start(waiting.shift());
   show();
   if (running.size || !total.files) return;
   if (done.files) note(`${several(done.files, "file")} uploaded.`);
@@ -58,11 +63,11 @@ async function start(job) {
   running.add(state);
   let trouble = "";
   try {
-    await (job.file?.size > WHOLE_BYTES ? inPieces(job, state) : whole(job, state));
+    await (job.file?.size > WHOLE_BYTES ? uploadInParts(job, state) : whole(job, state));
   } catch (error) {
     trouble = error.message;
   }
-  if (!running.delete(state)) return;  // it was stopped
+  if (!running.delete(state)) return;  // the user stopped the upload
   if (trouble) {
     fail(job, trouble);
     total.files -= 1;
@@ -71,18 +76,18 @@ async function start(job) {
     done.files += 1;
     done.bytes += job.file?.size ?? 0;
   }
-  goOn();
+  advance();
 }
 
 class Lost extends Error {}
 
-/** Do some work again and again for as long as nothing but the connection is in its way. */
-async function lasting(state, work) {
+/** Run `work`, and retry with exponential backoff for as long as it fails with a connection error. */
+async function withRetries(state, work) {
   for (let tries = 0; ; tries += 1) {
     try {
       return await work(tries);
     } catch (error) {
-      // A gateway that is stopping, or has no grid, says 503.
+      // A gateway responds with 503 while it is stopping or cannot reach the grid.
       if (!(error instanceof Lost || error.status === 0 || error.status === 503)) throw error;
     }
     state.isLost = true;
@@ -90,7 +95,7 @@ async function lasting(state, work) {
     await new Promise((resolve) => {
       state.stop = resolve;
       addEventListener("online", resolve, { once: true });
-      setTimeout(resolve, Math.min(MOST_WAIT_SECONDS, 0.5 * 2 ** tries) * 1000);
+      setTimeout(resolve, Math.min(MAX_BACKOFF_SECONDS, 0.5 * 2 ** tries) * 1000);
     });
     if (!running.has(state)) throw new Error("stopped");
     state.isLost = false;
@@ -99,17 +104,17 @@ async function lasting(state, work) {
 
 function whole({ file, path, replaces }, state) {
   const target = address(path) + (file ? "" : "/");
-  return lasting(state, async (tries) => {
+  return withRetries(state, async (tries) => {
     if (file && !replaces && (tries || file.size > SENT_ANYWAY_BYTES)) {
       const there = await look(target, state);
-      if (there === "ours" && tries) return;  // only the answer was lost
-      if (there) throw new Error(THERE);
+      if (there === "ours" && tries) return;  // the upload succeeded, but its response was lost
+      if (there) throw new Error(EXISTS);
     }
     await put(target, file, state, 0, file && !replaces ? { "If-None-Match": "*" } : {});
   });
 }
 
-/** Whether there is a file, and whether that can be the one that is being sent. */
+/** Return "" if the target does not exist, "ours" if it was written since this upload began, or "another". */
 async function look(target, { began }) {
   let answer;
   try {
@@ -122,27 +127,27 @@ async function look(target, { began }) {
   return now - changed <= Date.now() - began + 1000 ? "ours" : "another";
 }
 
-async function inPieces({ file, path, replaces }, state) {
-  if (!replaces && await lasting(state, () => look(address(path), state))) throw new Error(THERE);
+async function uploadInParts({ file, path, replaces }, state) {
+  if (!replaces && await withRetries(state, () => look(address(path), state))) throw new Error(EXISTS);
   const said = { path, size: file.size, changed: Math.max(1, file.lastModified), type: file.type, replaces };
-  const { folder, piece_bytes: length, there } = await lasting(state, () => ask("POST", "/page/begin-upload", said));
+  const { folder, piece_bytes: length, there } = await withRetries(state, () => ask("POST", "/page/begin-upload", said));
   const known = new Set(there);
   for (let start = 0, number = 1; start < file.size; start += length, number += 1) {
     if (!running.has(state)) throw new Error("stopped");
     if (!known.has(number)) {
       const target = address(`${folder}/${String(number).padStart(5, "0")}`);
       const piece = file.slice(start, start + length);
-      await lasting(state, () => put(target, piece, state, start, { "If-None-Match": "*" }, true));
+      await withRetries(state, () => put(target, piece, state, start, { "If-None-Match": "*" }, true));
     }
     state.bytes = Math.min(file.size, start + length);
   }
-  await lasting(state, () => ask("POST", "/page/end-upload", said, 600));
+  await withRetries(state, () => ask("POST", "/page/end-upload", said, 600));
 }
 
-/** Put a file, or a piece of one. A piece that is there already is this one: its answer was lost. */
+/** PUT a file or a part. An existing part counts as success, because only its response was lost. */
 function put(target, data, state, start, headers, isPiece = false) {
   return new Promise((resolve, reject) => {
-    const request = new XMLHttpRequest();  // fetch does not tell how much was sent
+    const request = new XMLHttpRequest();  // fetch does not report upload progress
     request.open("PUT", target);
     for (const [name, value] of Object.entries(headers)) request.setRequestHeader(name, value);
     request.upload.onprogress = ({ loaded }) => {
@@ -154,7 +159,7 @@ function put(target, data, state, start, headers, isPiece = false) {
       if (status === 401) session.ended();
       if (status < 300 || (status === 412 && isPiece)) resolve();
       else if (status === 503) reject(new Lost());
-      else reject(new Error(status === 412 ? THERE : responseText.trim() || `status ${status}`));
+      else reject(new Error(status === 412 ? EXISTS : responseText.trim() || `status ${status}`));
     };
     request.onerror = () => reject(new Lost());
     request.onabort = () => reject(new Error("stopped"));
@@ -165,29 +170,29 @@ function put(target, data, state, start, headers, isPiece = false) {
 }
 
 function fail(job, trouble) {
-  const replaces = trouble === THERE;
+  const replaces = trouble === EXISTS;
   const line = make("li", {}, named(job.path), `: ${trouble} `);
-  const again = make("button", { type: "button" }, replaces ? "Replace it" : "Try again");
-  const leave = make("button", { type: "button", className: "quiet" }, "Leave it");
-  again.addEventListener("click", () => settle([line], true));
-  leave.addEventListener("click", () => settle([line], false));
+  const again = make("button", { type: "button" }, replaces ? "Replace" : "Try again");
+  const leave = make("button", { type: "button", className: "quiet" }, "Skip");
+  again.addEventListener("click", () => retryOrSkip([line], true));
+  leave.addEventListener("click", () => retryOrSkip([line], false));
   line.append(again, leave);
   failed.set(line, { ...job, replaces: job.replaces || replaces });
   find("upload-failed").append(line);
 }
 
-/** Send again what some lines tell of, or leave it. */
-function settle(lines, sends) {
+/** Retry the failed uploads in `lines` if `sends` is true; otherwise dismiss them. */
+function retryOrSkip(lines, sends) {
   for (const line of lines) {
     if (sends) add(failed.get(line));
     failed.delete(line);
     line.remove();
   }
-  goOn();
+  advance();
 }
 
-find("upload-again").addEventListener("click", () => settle([...failed.keys()], true));
-find("upload-leave").addEventListener("click", () => settle([...failed.keys()], false));
+find("upload-again").addEventListener("click", () => retryOrSkip([...failed.keys()], true));
+find("upload-leave").addEventListener("click", () => retryOrSkip([...failed.keys()], false));
 
 function show() {
   const isBusy = total.files > 0;
@@ -202,7 +207,7 @@ function show() {
   for (const one of running) now += one.bytes;
   find("upload-bar").value = total.bytes ? Math.min(1, now / total.bytes) : done.files / total.files;
   find("upload-text").replaceChildren([...running].some(({ isLost }) => isLost)
-    ? "The connection is lost. It goes on as soon as it is back."
+    ? "Connection lost. The upload will resume automatically."
     : `${done.files} of ${several(total.files, "file")}, ${bytes(now)} of ${bytes(total.bytes)}`);
 }
 
@@ -211,16 +216,16 @@ find("upload-stop").addEventListener("click", () => {
   const stopped = [...running];
   running.clear();
   for (const one of stopped) one.stop();
-  goOn();
+  advance();
 });
 
 addEventListener("beforeunload", (event) => {
-  if (running.size) event.preventDefault();  // the browser asks whether to leave
+  if (running.size) event.preventDefault();  // makes the browser confirm before leaving
 });
 
-/** The files that were dropped, also those in folders. */
+/** Return the dropped files, including those inside dropped folders. */
 export async function dropped(transfer) {
-  // All entries are to be had at once: after the first wait the browser has forgotten them.
+  // Collect all entries now: the browser invalidates the list after the first await.
   const entries = [...transfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
   const found = [];
   while (entries.length) {
