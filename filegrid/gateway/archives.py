@@ -1,7 +1,7 @@
-"""A folder with all that is below it as one file, made while it is sent.
+"""Stream a folder tree as a tar or zip archive.
 
-Neither form is compressed: most large files are already, and a gateway has better things to do.
-What is removed meanwhile is not in it; what cannot be read breaks it off.
+Neither format is compressed, because most large files already are and compression would cost the
+gateway CPU time. Entries removed during the download are omitted. A read error aborts the archive.
 """
 
 from __future__ import annotations
@@ -22,16 +22,19 @@ from filegrid.http.messages import Pieces
 from filegrid.model import UPLOADS
 from filegrid.runtime import Bytes
 
-SMALL_AHEAD = 16
-"""Small files that are read at the same time, 4 MiB at most: one after the other they would take a
-round trip each."""
+PREFETCH_FILES = 16
+"""The number of small files to prefetch concurrently (4 MiB at most), which saves a round trip per
+file.
+"""
 
 _KINDS = {"file": S_IFREG, "folder": S_IFDIR, "link": S_IFLNK}
 
 
 async def tar(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
-    """In the form of POSIX.1-2001, for names of any length and letters."""
-    async with aclosing(_everything(client, top)) as entries:
+    """Yield a tar archive in the POSIX.1-2001 (pax) format, which allows long and non-ASCII
+    names.
+    """
+    async with aclosing(_walk(client, top)) as entries:
         async for name, stat, body in entries:
             info = TarInfo(name)
             info.mode = _mode(stat)
@@ -52,7 +55,7 @@ async def tar(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
 async def zipped(client: GridClient, top: Stat) -> AsyncGenerator[Bytes, None]:
     """Yield a zip archive. Its directory stays in memory: about 60 bytes and the name per file."""
     archive = ZipStream()
-    async with aclosing(_everything(client, top)) as entries:
+    async with aclosing(_walk(client, top)) as entries:
         async for name, stat, body in entries:
             entry = Entry(
                 name=f"{name}/" if stat.is_folder else name,
@@ -75,7 +78,7 @@ ARCHIVES: Mapping[str, tuple[str, Callable[[GridClient, Stat], AsyncGenerator[By
     "tar": ("application/x-tar", tar),
     "zip": ("application/zip", zipped),
 }
-"""The type of each, and what makes it."""
+"""The media type and the generator function of each archive format."""
 
 
 def _mode(stat: Stat) -> int:
@@ -84,14 +87,14 @@ def _mode(stat: Stat) -> int:
     return 0o755 if stat.is_folder else 0o644
 
 
-async def _everything(
-    client: GridClient, top: Stat
-) -> AsyncGenerator[tuple[str, Stat, Pieces], None]:
-    """The folder itself and all below it, each folder before what is in it: the name in the
-    archive, what it is, and its bytes, which are to be taken before the next one."""
+async def _walk(client: GridClient, top: Stat) -> AsyncGenerator[tuple[str, Stat, Pieces], None]:
+    """Yield the archive name, the stat and the body of `top` and of every entry below it.
+
+    A folder precedes its contents. Consume each body before requesting the next entry.
+    """
     above = len(top.path) - len(top.name)
     if top.name:
-        yield top.name, top, _these()
+        yield top.name, top, _body_of()
     folders = [top.path]
     while folders:
         folder = folders.pop()
@@ -111,28 +114,28 @@ async def _everything(
 
 
 async def _read_ahead(page: Sequence[Content]) -> AsyncGenerator[tuple[Content, Pieces], None]:
-    """Each with its bytes."""
+    """Yield each entry of a listing page with its body, prefetching small files."""
     ahead: dict[int, Deferred[bytes]] = {}
     begun = 0
     try:
         for index, content in enumerate(page):
-            while begun < min(len(page), index + SMALL_AHEAD):
+            while begun < min(len(page), index + PREFETCH_FILES):
                 stat = page[begun].stat
                 if stat.kind == "file" and stat.size <= WHOLE_BYTES:
                     ahead[begun] = Deferred.fromCoroutine(page[begun].pread(0, stat.size))
                 begun += 1
             if index in ahead:
-                yield content, _these(await ahead.pop(index))
+                yield content, _body_of(await ahead.pop(index))
             elif content.stat.kind == "file":
                 async with aclosing(Stream(content, 0, content.stat.size)) as stream:
                     yield content, stream
             else:
-                yield content, _these()
+                yield content, _body_of()
     finally:
         for reading in ahead.values():
             reading.addErrback(lambda _: None).cancel()
 
 
-async def _these(*pieces: Bytes) -> AsyncGenerator[Bytes, None]:
+async def _body_of(*pieces: Bytes) -> AsyncGenerator[Bytes, None]:
     for piece in pieces:
         yield piece

@@ -1,6 +1,6 @@
-"""Conditions and ranges of requests (RFC 9110, 13 and 14), for a file as it is.
+"""Evaluate conditional and range requests (RFC 9110, sections 13 and 14).
 
-Pure. Entity tags are those of headers, with their quotes.
+This module does no I/O. Entity tags include their quotes, as in headers.
 """
 
 from __future__ import annotations
@@ -13,22 +13,24 @@ from typing import NamedTuple
 from filegrid.http.messages import Headers, HttpError
 
 _TAG = re.compile(r'(?:W/)?"[^"]*"|[^",\s]+')
-"""Without quotes, too: some clients of S3 send them so."""
+"""Matches an entity tag. Unquoted tags are accepted because some S3 clients send them."""
 _RANGE = re.compile(r"bytes=[ \t]*([0-9]{0,30})-([0-9]{0,30})[ \t]*", re.IGNORECASE)
 
 
 class Span(NamedTuple):
-    """Bytes of a file from `start` to before `end`."""
+    """A byte range of a file, from `start` up to but excluding `end`."""
 
     start: int
     end: int
 
 
-def failed(headers: Headers, tag: str | None, modified: float, *, reads: bool) -> int | None:
-    """The status that ends a request because of its conditions: 412, or 304; None to go on.
+def precondition_status(
+    headers: Headers, tag: str | None, modified: float, *, reads: bool
+) -> int | None:
+    """Evaluate a request's preconditions. Return 412 or 304 if one fails, or None to proceed.
 
-    :param tag: of what is there; None where nothing is.
-    :param modified: when that was changed, in seconds since 1970.
+    :param tag: the file's entity tag, or None if the file does not exist.
+    :param modified: the file's modification time, in seconds since 1970.
     :param reads: whether the request is GET or HEAD.
     """
     if (wanted := headers.get("if-match")) is not None:
@@ -48,7 +50,7 @@ def failed(headers: Headers, tag: str | None, modified: float, *, reads: bool) -
     return None
 
 
-def failed_for_folder(headers: Headers, *, reads: bool) -> int | None:
+def folder_precondition_status(headers: Headers, *, reads: bool) -> int | None:
     """Return the status that ends a request for an existing folder: 412, 304, or None to go on.
 
     A folder's version and time do not change with its contents, so it has neither an entity tag
@@ -66,13 +68,15 @@ def failed_for_folder(headers: Headers, *, reads: bool) -> int | None:
     return None
 
 
-def wanted_span(headers: Headers, size: int, tag: str, modified: float) -> Span | None:
-    """The part of a file that GET asks for; None for all of it, as where it asks for several.
+def requested_span(headers: Headers, size: int, tag: str, modified: float) -> Span | None:
+    """Return the byte range that a GET requests, or None for the whole file.
 
-    :raises HttpError: 416 where there is nothing of it.
+    A request for several ranges gets the whole file.
+
+    :raises HttpError: 416 if the range lies outside the file.
     """
     found = _RANGE.fullmatch(headers.get("range") or "")
-    if found is None or not _still_is(headers, tag, modified):
+    if found is None or not _if_range_matches(headers, tag, modified):
         return None
     first, last = found[1], found[2]
     if first and last and int(first) > int(last):
@@ -84,22 +88,26 @@ def wanted_span(headers: Headers, size: int, tag: str, modified: float) -> Span 
     else:
         return None
     if span.start >= span.end:
-        raise HttpError(416, f"there are only {size} bytes", [("Content-Range", f"bytes */{size}")])
+        raise HttpError(
+            416,
+            f"the requested range is outside the file, which has {size} bytes",
+            [("Content-Range", f"bytes */{size}")],
+        )
     return span
 
 
 def http_date(seconds: float) -> str:
-    """As Last-Modified has it."""
+    """Format a time as an HTTP date, as in Last-Modified."""
     return formatdate(int(seconds), usegmt=True)
 
 
-def _still_is(headers: Headers, tag: str, modified: float) -> bool:
-    """Whether a client that has a part of the file can use another (If-Range)."""
-    said = headers.get("if-range")
-    if said is None:
+def _if_range_matches(headers: Headers, tag: str, modified: float) -> bool:
+    """Return whether the If-Range header is absent or matches the file."""
+    validator = headers.get("if-range")
+    if validator is None:
         return True
-    if said.startswith(('"', "W/")):
-        return _matches(said, tag, strong=True)
+    if validator.startswith(('"', "W/")):
+        return _matches(validator, tag, strong=True)
     return _date(headers, "if-range") == int(modified)
 
 
@@ -118,7 +126,7 @@ def _matches(wanted: str, tag: str | None, *, strong: bool) -> bool:
 
 
 def _date(headers: Headers, name: str) -> int | None:
-    """What is no date does not count."""
+    """Parse a date header. Return None if it is missing or invalid."""
     try:
         found = parsedate_to_datetime(headers.get(name) or "")
     except (TypeError, ValueError, IndexError, OverflowError):

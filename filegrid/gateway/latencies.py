@@ -1,4 +1,4 @@
-"""How long requests take that this gateway answers."""
+"""Measure the latency and the status codes of the gateway's responses."""
 
 from __future__ import annotations
 
@@ -13,30 +13,32 @@ from filegrid.monitoring.exposition import Family
 from filegrid.monitoring.histogram import Histogram
 
 BOUNDS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0)
-"""Seconds, each the end of a bucket: from a small file in memory to what a client gives up."""
+"""The upper bounds of the histogram buckets in seconds, from a cached read to a client timeout."""
 
 _METHODS = {"GET", "HEAD", "PUT", "POST", "DELETE"}
-"""Others are counted together: a client may invent as many as he likes."""
+"""The methods that get their own label. Others count as "other", since clients can invent any
+number.
+"""
 
 
 class Latencies:
-    """Of one gateway since it started.
+    """The request metrics of one gateway since it started.
 
-    :param now: seconds of a clock that is never set.
+    :param now: returns the time of a monotonic clock, in seconds.
     """
 
     def __init__(self, now: Callable[[], float]) -> None:
         self._now = now
         self._durations = Histogram(
             "filegrid_request_seconds",
-            "From the headers of a request to the first byte of its answer.",
+            "Time from a request's headers to the first byte of its response.",
             ("door", "method"),
             BOUNDS,
         )
         self._answers: dict[tuple[str, int], int] = {}
 
     def measured(self, door: str, handler: Handler) -> Handler:
-        """The same handler, and what it does is counted under this name."""
+        """Wrap a handler so that its requests are recorded under the label `door`."""
 
         async def handle(request: Request) -> Answer:
             began = self._now()
@@ -48,7 +50,7 @@ class Latencies:
                 status = answer_to(error).status
                 raise
             except CancelledError:
-                status = None  # the client has gone, and gets no answer
+                status = None  # the client disconnected and gets no response
                 raise
             finally:
                 if status is not None:
@@ -64,7 +66,7 @@ class Latencies:
 
     def families(self) -> Iterator[Family]:
         yield self._durations.family()
-        answers = Family("filegrid_answers_total", "By the first digit of their status.", "counter")
+        answers = Family("filegrid_answers_total", "Responses, by status class.", "counter")
         for (door, digit), count in sorted(self._answers.items()):
             answers.add(count, door=door, status=f"{digit}xx")
         yield answers

@@ -1,4 +1,4 @@
-"""``GET /metrics``: how the whole grid is, and what this gateway serves, for Prometheus."""
+"""``GET /metrics``: Prometheus metrics for the whole grid and for this gateway."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, TimeoutError
 from filegrid.client import GridClient
 from filegrid.errors import GridError, NotPermitted, Unavailable, one_line
 from filegrid.gateway.callers import Callers
-from filegrid.gateway.grid_metrics import figures
+from filegrid.gateway.grid_metrics import grid_metrics
 from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.status_request import ASK_SECONDS, Glance
 from filegrid.http.messages import Answer, HttpError, Request
@@ -22,16 +22,17 @@ from filegrid.monitoring.process import process_figures
 
 T = TypeVar("T")
 
-KNOWN_SECONDS = 300.0
-"""Without a leader nobody can say whether a key is good: whoever was let in so short a time before
-is let in again. That is when metrics matter."""
-MOST_KNOWN = 100
+AUTH_CACHE_SECONDS = 300.0
+"""How long a caller stays authenticated while there is no leader to verify credentials. Metrics
+matter most during such an outage.
+"""
+MAX_CACHED_CALLERS = 100
 
 
-class Metrics:
-    """Whoever has a key or a certificate may read them, as `filegrid status`.
+class MetricsEndpoint:
+    """The handler for ``/metrics``. Like `filegrid status`, it is open to any key or certificate.
 
-    :param client: the gateway's own.
+    :param client: the gateway's own client.
     """
 
     def __init__(
@@ -41,48 +42,61 @@ class Metrics:
         self._callers = callers
         self._latencies = latencies
         self._clock = client.runtime.clock
-        self._known: dict[bytes, float] = {}  # callers, and when they were let in
+        self._known: dict[bytes, float] = {}  # when each caller was last accepted
 
     async def answer(self, request: Request) -> Answer:
-        """:raises HttpError: 401 for who shows no key, 405 for all but reading."""
+        """Respond with the current metrics.
+
+        :raises HttpError: 401 without valid credentials, or 405 unless the method is GET or HEAD.
+        """
         if request.method not in ("GET", "HEAD"):
-            raise HttpError(405, "metrics can only be read", [("Allow", "GET, HEAD")])
+            raise HttpError(
+                405, "method not allowed; use GET or HEAD for /metrics", [("Allow", "GET, HEAD")]
+            )
         caller = _digest(request)
         now = self._clock.seconds()
-        is_known = now - self._known.get(caller, -math.inf) <= KNOWN_SECONDS
+        is_known = now - self._known.get(caller, -math.inf) <= AUTH_CACHE_SECONDS
         if not is_known:
-            await self._prove(request)
+            await self._authenticate(request)
         status = await self._glance.status()
         if is_known and status is not None and status["leader"] is not None:
-            with suppress(GridError):  # that leader has gone as well
-                await self._prove(request)
-        if len(self._known) >= MOST_KNOWN:
+            with suppress(GridError):  # the leader may just have failed
+                await self._authenticate(request)
+        if len(self._known) >= MAX_CACHED_CALLERS:
             self._known.clear()
         self._known[caller] = now
-        body = exposition([*figures(status), *self._latencies.families(), *process_figures()])
+        body = exposition([*grid_metrics(status), *self._latencies.families(), *process_figures()])
         return Answer(headers=[("Content-Type", CONTENT_TYPE)], body=body)
 
-    async def _prove(self, request: Request) -> None:
-        """:raises HttpError: where he is none of the grid's, or no more."""
+    async def _authenticate(self, request: Request) -> None:
+        """Verify the caller's credentials with the heads.
+
+        :raises HttpError: if the credentials are invalid or revoked.
+        """
         try:
-            client = await self._soon(self._callers.client_for(request))
-            if request.identity is not None:  # whether it was revoked only the heads know
-                await self._soon(client.status())
+            client = await self._with_timeout(self._callers.client_for(request))
+            if request.identity is not None:  # only the heads know whether it is revoked
+                await self._with_timeout(client.status())
         except (HttpError, NotPermitted) as error:
             self._known.pop(_digest(request), None)
             if isinstance(error, NotPermitted):
                 raise HttpError(403, one_line(error)) from None
             raise
 
-    async def _soon(self, asking: Coroutine[Deferred[Any], Any, T]) -> T:
-        """:raises Unavailable: where it takes too long."""
+    async def _with_timeout(self, asking: Coroutine[Deferred[Any], Any, T]) -> T:
+        """Await a request to the heads with a timeout.
+
+        :raises Unavailable: if the request times out.
+        """
         try:
             return await Deferred.fromCoroutine(asking).addTimeout(ASK_SECONDS, self._clock)
         except TimeoutError:
-            raise Unavailable("the heads do not answer", advice="see 'filegrid status'") from None
+            raise Unavailable(
+                "the heads are not responding", advice="see 'filegrid status'"
+            ) from None
 
 
 def _digest(request: Request) -> bytes:
-    """Of what the caller showed."""
+    """Return a hash of the caller's credentials."""
     shown = f"{request.identity}\n{request.headers.get('authorization')}"
     return sha256(shown.encode()).digest()

@@ -1,4 +1,4 @@
-"""What `twistd filegrid-gateway` runs."""
+"""The twistd plugin behind `twistd filegrid-gateway`."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ class Options(ServiceOptions):
 
 
 def make_service(options: Options) -> IService:
-    """A gateway with these options.
+    """Create the gateway service from its options.
 
-    :raises GridError: one line: what is wrong, and what mends it.
+    :raises GridError: if the configuration is invalid. The message is one line and includes the
+        fix.
     """
     return NodeService(
         Role.GATEWAY, options.settings(), _open, create=False, config=options["config"]

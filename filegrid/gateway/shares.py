@@ -113,7 +113,7 @@ async def _take(client: GridClient, share: Share, request: Request, names: Seque
         if options.parameters(request, "archive", ignore_unknown=True):
             raise HttpError(405, "this link is for adding files only", [("Allow", "PUT")])
         folder = await client.stat(share.path)  # or its maker may add nothing any more
-        return Answer(headers=share_pages.HEADERS, body=share_pages.drop(folder.name))
+        return Answer(headers=share_pages.HEADERS, body=share_pages.upload_page(folder.name))
     if request.method != "PUT":
         raise HttpError(405, "this link is to add files, by PUT", [("Allow", "GET, HEAD, PUT")])
     if len(names) != 1 or request.path.endswith(b"/"):
@@ -167,5 +167,5 @@ def _failed(request: Request, error: GridError) -> Answer:
     """What a stranger is told."""
     status = 404 if isinstance(error, NotPermitted) else status_of(error)
     if status == 404 and "text/html" in (request.headers.get("accept") or ""):
-        return Answer(status=404, headers=share_pages.HEADERS, body=share_pages.ended())
+        return Answer(status=404, headers=share_pages.HEADERS, body=share_pages.expired_page())
     raise HttpError(status, _WORDS.get(status, "it could not be done"), _OWN) from error

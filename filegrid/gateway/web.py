@@ -11,10 +11,10 @@ from collections.abc import Mapping
 
 from filegrid.client import GridClient
 from filegrid.gateway.callers import Callers
-from filegrid.gateway.files import Files
+from filegrid.gateway.files import FilesApi
 from filegrid.gateway.latencies import Latencies
-from filegrid.gateway.metrics import Metrics
-from filegrid.gateway.page.router import Page
+from filegrid.gateway.metrics import MetricsEndpoint
+from filegrid.gateway.page.router import PageRouter
 from filegrid.gateway.page.sessions import Sessions
 from filegrid.gateway.shares import Shares
 from filegrid.gateway.status_request import Glance
@@ -29,8 +29,8 @@ class Web:
 
     def __init__(self, client: GridClient, callers: Callers, latencies: Latencies) -> None:
         self._glance = Glance(client)
-        files = Files(callers.client_for)
-        self._page = Page(client, Sessions(client, callers), self._glance, latencies)
+        files = FilesApi(callers.client_for)
+        self._page = PageRouter(client, Sessions(client, callers), self._glance, latencies)
         page = latencies.measured("page", self._page.answer)
         self._doors: Mapping[bytes, Handler] = {
             b"": page,
@@ -38,7 +38,7 @@ class Web:
             b"files": latencies.measured("files", files.answer),
             b"share": latencies.measured("share", Shares(client).answer),
             b"health": self._health,
-            b"metrics": Metrics(client, callers, latencies, self._glance).answer,
+            b"metrics": MetricsEndpoint(client, callers, latencies, self._glance).answer,
         }
 
     def start(self) -> None:

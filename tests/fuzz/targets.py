@@ -62,8 +62,12 @@ def headers(data: bytes) -> None:
         request = _request(data)
         with suppress(HttpError, InvalidPath):
             path_of(request.path)
-        assert conditions.failed(request.headers, '"1-a"', NOW, reads=True) in (None, 304, 412)
-        span = conditions.wanted_span(request.headers, 100, '"1-a"', NOW)
+        assert conditions.precondition_status(request.headers, '"1-a"', NOW, reads=True) in (
+            None,
+            304,
+            412,
+        )
+        span = conditions.requested_span(request.headers, 100, '"1-a"', NOW)
         assert span is None or 0 <= span.start < span.end <= 100
 
 

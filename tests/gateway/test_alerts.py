@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from filegrid.client.admin.status import status_document
-from filegrid.gateway.grid_metrics import figures
+from filegrid.gateway.grid_metrics import grid_metrics
 from filegrid.protocol.wire import head_pb2 as wire
 
 ROOT = Path(__file__).parents[2]
@@ -27,7 +27,7 @@ class AlertTests(SynchronousTestCase):
     def test_metrics(self) -> None:
         """Each metric that a rule asks for is one that a gateway tells."""
         status = wire.Status(leader="head-1", backups=wire.BackupStatus(interval_seconds=1))
-        told = {family.name for family in figures(status_document(status))}
+        told = {family.name for family in grid_metrics(status_document(status))}
         asked = set(re.findall(r"filegrid_\w+", RULES.read_text()))
         self.assertGreater(len(asked), 10)
         self.assertEqual(asked - told, set())

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.gateway.latencies import Latencies
-from filegrid.gateway.page.charts import buckets, point, slowest
+from filegrid.gateway.page.charts import buckets, latency_quantile, point
 from filegrid.http.messages import Answer, Request
 
 
@@ -31,14 +31,14 @@ class Curves(SynchronousTestCase):
 
         ask(20, 100)
         before = buckets(latencies.families())
-        self.assertIsNone(slowest(before, before))
+        self.assertIsNone(latency_quantile(before, before))
         ask(0.02, 90)
         ask(0.2, 10)
-        value = slowest(before, buckets(latencies.families()))
+        value = latency_quantile(before, buckets(latencies.families()))
         assert value is not None
         self.assertTrue(0.1 < value <= 0.25, value)
         ask(100, 900)  # longer than any bound
-        self.assertEqual(slowest(before, buckets(latencies.families())), 30)
+        self.assertEqual(latency_quantile(before, buckets(latencies.families())), 30)
 
     def test_point(self) -> None:
         """Servers on one machine measure the same, and count once; nothing is made up."""

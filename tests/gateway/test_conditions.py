@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.gateway.conditions import failed, http_date, wanted_span
+from filegrid.gateway.conditions import http_date, precondition_status, requested_span
 from filegrid.http.messages import Headers, HttpError
 
 CHANGED = 1_700_000_000.7
@@ -13,7 +13,9 @@ SAME, LATER, EARLIER = (http_date(CHANGED + more) for more in (0, 10, -10))
 
 class Conditions(SynchronousTestCase):
     def check(self, expected: int | None, *fields: tuple[str, str], reads: bool = True) -> None:
-        self.assertEqual(failed(Headers(fields), '"a"', CHANGED, reads=reads), expected, fields)
+        self.assertEqual(
+            precondition_status(Headers(fields), '"a"', CHANGED, reads=reads), expected, fields
+        )
 
     def test_match(self) -> None:
         """A change is made only of the version that its sender has seen."""
@@ -21,7 +23,9 @@ class Conditions(SynchronousTestCase):
             self.check(None, ("if-match", value), reads=False)
         for value in ('"b"', 'W/"a"', ""):
             self.check(412, ("if-match", value), reads=False)
-        self.assertEqual(failed(Headers([("if-match", "*")]), None, 0, reads=False), 412)
+        self.assertEqual(
+            precondition_status(Headers([("if-match", "*")]), None, 0, reads=False), 412
+        )
 
     def test_none_match(self) -> None:
         """What a reader has is not sent again; what is there is not replaced."""
@@ -29,7 +33,9 @@ class Conditions(SynchronousTestCase):
             self.check(304, ("if-none-match", value))
             self.check(412, ("if-none-match", value), reads=False)
         self.check(None, ("if-none-match", '"b"'))
-        self.assertIsNone(failed(Headers([("if-none-match", "*")]), None, 0, reads=False))
+        self.assertIsNone(
+            precondition_status(Headers([("if-none-match", "*")]), None, 0, reads=False)
+        )
 
     def test_dates(self) -> None:
         """Dates count to the second, and only where there is no tag."""
@@ -49,7 +55,7 @@ class Conditions(SynchronousTestCase):
 
 class Ranges(SynchronousTestCase):
     def span(self, size: int, said: str, *fields: tuple[str, str]) -> tuple[int, int] | None:
-        return wanted_span(Headers([("range", said), *fields]), size, '"a"', CHANGED)
+        return requested_span(Headers([("range", said), *fields]), size, '"a"', CHANGED)
 
     def test_ranges(self) -> None:
         """They are cut off at the end of the file; what is none is not looked at."""

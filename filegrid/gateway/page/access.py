@@ -1,7 +1,6 @@
-"""What the page asks about who may do what: grants, links for people without an account, and for
-operators keys, invitations, and the end of certificates.
+"""The web page's API for grants, share links, access keys, invitations and revocations.
 
-Nothing is decided here: the heads refuse what somebody may not do.
+The last three are for operators. This module checks no permissions; the heads do.
 """
 
 from __future__ import annotations
@@ -11,16 +10,25 @@ from dataclasses import asdict
 
 from filegrid.client import invite, revoke
 from filegrid.errors import InvalidRequest
-from filegrid.gateway.page.json_api import asked, asked_texts, flag_in, number_in, text_in, told
+from filegrid.gateway.page.json_api import (
+    flag_in,
+    json_response,
+    number_in,
+    read_json,
+    read_strings,
+    text_in,
+)
 from filegrid.gateway.page.sessions import Users
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import HOLDERS, Role
 from filegrid.net.pki.authority import Authority
 
 
-class Access:
-    """:param authority: the grid's own, where it is at hand.
-    :param gateway: where links lead; empty where that is the address of the page.
+class AccessApi:
+    """The request handlers of the Access view.
+
+    :param authority: the grid's certificate authority, if it is available locally.
+    :param gateway: the base URL of share links, or empty to use the page's own.
     """
 
     def __init__(self, users: Users, authority: Authority | None = None, gateway: str = "") -> None:
@@ -39,13 +47,16 @@ class Access:
         }
 
     async def _list(self, request: Request) -> Answer:
-        """All that he may know: his own grants and links, those of others where he manages a
-        folder, and all keys where he is an operator."""
+        """List the grants, share links and keys that the user may see.
+
+        Users see their own grants and links, and all of those in folders that they manage. Only
+        operators see keys.
+        """
         client = await self._users.client_for(request)
         keys = None
         if (await self._users.user(request)).is_operator:
             keys = [one._asdict() for one in await client.accounts.keys()]
-        return told(
+        return json_response(
             {
                 "grants": [asdict(one) for one in await client.grants()],
                 "shares": [asdict(one) for one in await client.shares()],
@@ -54,9 +65,9 @@ class Access:
         )
 
     async def _grant(self, request: Request) -> Answer:
-        """An empty level takes away what was granted."""
+        """Add a grant, or remove it if the level is empty."""
         client = await self._users.client_for(request)
-        who, level, path = await asked_texts(request, "who", "level", "path")
+        who, level, path = await read_strings(request, "who", "level", "path")
         if level:
             await client.grant(who, level, path)
         else:
@@ -65,47 +76,47 @@ class Access:
 
     async def _share(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request, "path", "seconds", "upload")
+        found = await read_json(request, "path", "seconds", "upload")
         made = await client.share(
             text_in(found, "path"),
             expires_seconds=number_in(found, "seconds"),
             upload=flag_in(found, "upload"),
         )
-        return told({"link": f"{self._gateway}{made.link}", "expires": made.expires})
+        return json_response({"link": f"{self._gateway}{made.link}", "expires": made.expires})
 
     async def _end_share(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        (share_id,) = await asked_texts(request, "id")
+        (share_id,) = await read_strings(request, "id")
         await client.remove_share(share_id)
         return Answer(status=204)
 
     async def _make_key(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request, "name", "renew")
+        found = await read_json(request, "name", "renew")
         renew = flag_in(found, "renew")
         made = await client.accounts.add_key(text_in(found, "name"), renew=renew)
-        return told(made._asdict())
+        return json_response(made._asdict())
 
     async def _end_key(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        (name,) = await asked_texts(request, "name")
+        (name,) = await read_strings(request, "name")
         await client.accounts.remove_key(name)
         return Answer(status=204)
 
     async def _invite(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        found = await asked(request, "role", "name", "seconds")
+        found = await read_json(request, "role", "name", "seconds")
         role, name = text_in(found, "role"), text_in(found, "name")
         if role not in {one.value for one in HOLDERS}:
-            raise InvalidRequest("there is no such role", role)
+            raise InvalidRequest("unknown role", role)
         seconds = number_in(found, "seconds")
         invitation = await invite(
             client, Role(role), name, lasts_seconds=seconds, authority=self._authority
         )
-        return told({"invitation": invitation.to_text()})
+        return json_response({"invitation": invitation.to_text()})
 
     async def _revoke(self, request: Request) -> Answer:
         client = await self._users.client_for(request)
-        (name,) = await asked_texts(request, "name")
+        (name,) = await read_strings(request, "name")
         revoked = await revoke(client, name, authority=self._authority)
-        return told({"was_seen": revoked.was_seen})
+        return json_response({"was_seen": revoked.was_seen})

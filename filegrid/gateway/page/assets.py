@@ -1,4 +1,4 @@
-"""What the page consists of, as a browser gets it: the files beside this module."""
+"""Serve the web page's static files."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from hashlib import sha256
 from importlib.resources import files
 from typing import NamedTuple
 
-from filegrid.gateway.page.json_api import NO_GUESS, OWN
+from filegrid.gateway.page.json_api import NO_SNIFF, SAME_ORIGIN
 from filegrid.http.messages import Answer, HttpError, Request
 
 _TYPES = {
@@ -17,51 +17,58 @@ _TYPES = {
     "txt": "text/plain; charset=utf-8",
 }
 
-POLICY = "; ".join(
+CONTENT_SECURITY_POLICY = "; ".join(
     [
         "default-src 'none'",
         "script-src 'self'",
         "style-src 'self'",
         "img-src 'self'",
         "media-src 'self'",
-        "frame-src 'self'",  # a PDF, in the browser's own viewer
+        "frame-src 'self'",  # for PDFs in the browser's viewer
         "connect-src 'self'",
         "form-action 'self'",
         "base-uri 'none'",
         "frame-ancestors 'none'",
-        "require-trusted-types-for 'script'",  # text cannot become markup, not even by a bug
+        "require-trusted-types-for 'script'",  # even a bug cannot turn text into markup
         "trusted-types 'none'",
     ]
 )
 
 
-class Part(NamedTuple):
+class Asset(NamedTuple):
     kind: str
     data: bytes
     tag: str
 
     def answer(self, request: Request) -> Answer:
-        """:raises HttpError: 405 for all but reading."""
+        """Respond with this file, or with 304 if the browser has it cached.
+
+        :raises HttpError: 405 unless the method is GET or HEAD.
+        """
         if request.method not in ("GET", "HEAD"):
-            raise HttpError(405, "this is a page: GET it", [("Allow", "GET, HEAD")])
+            raise HttpError(
+                405,
+                "method not allowed; use GET or HEAD for the web page",
+                [("Allow", "GET, HEAD")],
+            )
         headers = [
             ("Content-Type", self.kind),
             ("ETag", self.tag),
-            ("Cache-Control", "no-cache"),  # after an upgrade all parts are of one release
-            ("Content-Security-Policy", POLICY),
-            NO_GUESS,
-            *OWN,
+            ("Cache-Control", "no-cache"),  # never mix the files of two releases
+            ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
+            NO_SNIFF,
+            *SAME_ORIGIN,
         ]
         if request.headers.get("if-none-match") == self.tag:
             return Answer(status=304, headers=headers)
         return Answer(headers=headers, body=self.data)
 
 
-def read_parts() -> dict[str, Part]:
-    """By their names."""
-    parts = {}
+def load_assets() -> dict[str, Asset]:
+    """Load the static files, keyed by file name."""
+    assets = {}
     for file in (files(__package__) / "static").iterdir():
         data = file.read_bytes()
         kind = _TYPES[file.name.rpartition(".")[2]]
-        parts[file.name] = Part(kind, data, f'"{sha256(data).hexdigest()[:32]}"')
-    return parts
+        assets[file.name] = Asset(kind, data, f'"{sha256(data).hexdigest()[:32]}"')
+    return assets

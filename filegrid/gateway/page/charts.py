@@ -1,6 +1,6 @@
-"""How busy the grid is and what its chunks lack, as points of curves.
+"""Compute the data points of the web page's throughput, latency and replication charts.
 
-Pure: a point is made of one status, and of what a gateway has measured by itself.
+This module does no I/O. A point combines one grid status with the gateway's own measurements.
 """
 
 from __future__ import annotations
@@ -11,27 +11,33 @@ from typing import Any, NamedTuple
 
 from filegrid.monitoring.exposition import Family
 
-SLOWEST = 0.95
-"""Of all requests so many are quicker than the curve says."""
+LATENCY_QUANTILE = 0.95
+"""The quantile that the request latency chart shows."""
 
 Buckets = Mapping[float, float]
-"""How many requests took at most so many seconds, by these."""
+"""A cumulative histogram: request counts, keyed by the bucket's upper bound in seconds."""
 
 
 class Point(NamedTuple):
-    """One moment; None where nobody knows."""
+    """The chart values at one moment. None means unknown."""
 
     at: float
     """Seconds since 1970."""
     network: float | None
-    """Bytes a second to and from the chunk servers' machines, and their disks."""
+    """The network throughput of the chunk servers' machines in bytes per second. `disks` is their
+    disk throughput.
+    """
     disks: float | None
     heads: float | None
-    """Seconds until the leading head had answered."""
+    """The leader's response time in seconds."""
     requests: float | None
-    """Seconds until the gateway had answered :data:`SLOWEST` of those that came since the last."""
+    """The :data:`LATENCY_QUANTILE` of the gateway's response times since the last point, in
+    seconds.
+    """
     lost: int | None
-    """Chunks with no good replica, with one, and with more but too few."""
+    """The number of chunks with no good replica. `single` counts under-replicated chunks with one,
+    and `fewer` those with more.
+    """
     single: int | None
     fewer: int | None
 
@@ -55,7 +61,9 @@ def point(
 
 
 def _by_machine(servers: Iterable[dict[str, Any]], what: str) -> float:
-    """Their sum, each machine counted once: what several servers on one measure is the same."""
+    """Sum a statistic over machines. Servers on one machine report the same value, which counts
+    once.
+    """
     machines: dict[str, float] = {}
     for server in servers:
         if server["state"] != "dead":
@@ -65,7 +73,7 @@ def _by_machine(servers: Iterable[dict[str, Any]], what: str) -> float:
 
 
 def buckets(families: Iterable[Family]) -> dict[float, float]:
-    """Of all requests to a gateway, by its own metrics."""
+    """Return the latency histogram of all requests from the gateway's metrics."""
     found: dict[float, float] = {}
     for family in families:
         if family.name == "filegrid_request_seconds":
@@ -76,10 +84,12 @@ def buckets(families: Iterable[Family]) -> dict[float, float]:
     return found
 
 
-def slowest(earlier: Buckets, now: Buckets) -> float | None:
-    """How long all but the slowest took of those that came in between; None where none came."""
+def latency_quantile(earlier: Buckets, now: Buckets) -> float | None:
+    """Estimate the latency quantile between two histogram snapshots, or return None without
+    requests.
+    """
     counts = [(0.0, 0.0), *((end, now[end] - earlier.get(end, 0.0)) for end in sorted(now))]
-    wanted = counts[-1][1] * SLOWEST
+    wanted = counts[-1][1] * LATENCY_QUANTILE
     if not wanted:
         return None
     for (start, below), (end, count) in pairwise(counts):

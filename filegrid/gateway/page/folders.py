@@ -1,4 +1,4 @@
-"""What the page asks of folders, of single files in them, and of the trash."""
+"""The web page's API for folders, file details and the trash."""
 
 from __future__ import annotations
 
@@ -11,20 +11,30 @@ from filegrid.client import Grant, Trashed, good_replicas
 from filegrid.gateway.content_types import type_of
 from filegrid.gateway.files import ClientFor, path_of
 from filegrid.gateway.options import parameters
-from filegrid.gateway.page.json_api import asked, asked_texts, flag_in, number_in, text_in, told
+from filegrid.gateway.page.json_api import (
+    flag_in,
+    json_response,
+    number_in,
+    read_json,
+    read_strings,
+    text_in,
+)
 from filegrid.gateway.upload_expiry import Expiry
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import UPLOADS
 
 MAX_TRASH = 1000
-"""Shown, the latest ones."""
+"""The number of most recent trash entries that the page shows."""
 
 MAX_COUNTED = 5000
-"""Chunks of a file that are looked at to say where it lies: ten questions to the heads."""
+"""The maximum number of chunks examined to locate a file's replicas: ten requests to the heads."""
 
 
-class Folders:
-    """:param client_for: the grid as whoever sent a request may use it."""
+class FoldersApi:
+    """The request handlers of the Files and Trash views.
+
+    :param client_for: returns a client that acts for the sender of a request.
+    """
 
     def __init__(self, client_for: ClientFor) -> None:
         self._client_for = client_for
@@ -39,11 +49,13 @@ class Folders:
         }
 
     async def _list(self, request: Request) -> Answer:
-        """A page of a folder, and after which name the next one begins. ``after`` and ``from`` say
-        where this one does."""
+        """Return one page of a folder listing, and the name after which the next page starts.
+
+        The parameter ``after`` or ``from`` sets the start of this page.
+        """
         client = await self._client_for(request)
-        said = parameters(request, "after", "from")
-        after = said.get("after") or before(said.get("from", ""))
+        query = parameters(request, "after", "from")
+        after = query.get("after") or cursor_before(query.get("from", ""))
         path = path_of(request.path.removeprefix(b"/page/list"))
         await self._expiry.look(client, f"{path.rstrip('/')}/")
         entries, following = await client.list_page(path, after)
@@ -52,10 +64,12 @@ class Folders:
             for one in entries
             if one.name != UPLOADS
         ]
-        return told({"entries": found, "after": following})
+        return json_response({"entries": found, "after": following})
 
     async def _describe(self, request: Request) -> Answer:
-        """Where a file lies, and who may touch it, as far as the asker may know that."""
+        """Return a file's details, its replica locations, and the grants on it that the user may
+        see.
+        """
         client = await self._client_for(request)
         path = path_of(request.path.removeprefix(b"/page/about"))
         stat = await client.stat(path)
@@ -67,8 +81,8 @@ class Folders:
                 counted += 1
                 if counted >= MAX_COUNTED:
                     break
-        grants = [one for one in await client.grants(path) if holds_at(one, path)]
-        return told(
+        grants = [one for one in await client.grants(path) if grant_covers(one, path)]
+        return json_response(
             {
                 "path": stat.path,
                 "kind": stat.kind,
@@ -85,13 +99,13 @@ class Folders:
 
     async def _make(self, request: Request) -> Answer:
         client = await self._client_for(request)
-        (path,) = await asked_texts(request, "path")
+        (path,) = await read_strings(request, "path")
         await client.mkdir(path)
         return Answer(status=204)
 
     async def _rename(self, request: Request) -> Answer:
         client = await self._client_for(request)
-        found = await asked(request, "source", "target", "replaces")
+        found = await read_json(request, "source", "target", "replaces")
         source, target = text_in(found, "source"), text_in(found, "target")
         await client.rename(source, target, overwrite=flag_in(found, "replaces"))
         return Answer(status=204)
@@ -99,30 +113,32 @@ class Folders:
     async def _list_trash(self, request: Request) -> Answer:
         client = await self._client_for(request)
         latest: list[tuple[float, int, Trashed]] = []
-        async for one in client.list_trash():  # in no order of time
+        async for one in client.list_trash():  # not sorted by time
             heappush(latest, (one.removed, one.id, one))
             if len(latest) > MAX_TRASH:
                 heappop(latest)
-        return told({"entries": [asdict(one) for _, _, one in sorted(latest, reverse=True)]})
+        return json_response(
+            {"entries": [asdict(one) for _, _, one in sorted(latest, reverse=True)]}
+        )
 
     async def _restore(self, request: Request) -> Answer:
         """Restore a trash entry to `target`, or to its old path, and answer with the path."""
         client = await self._client_for(request)
-        found = await asked(request, "id", "target")
+        found = await read_json(request, "id", "target")
         target = text_in(found, "target") if "target" in found else ""
-        return told({"path": (await client.restore(number_in(found, "id"), target)).path})
+        return json_response({"path": (await client.restore(number_in(found, "id"), target)).path})
 
 
-def before(text: str) -> str:
-    """A name behind which comes all that begins with this text, and next to nothing before it."""
+def cursor_before(text: str) -> str:
+    """Return a listing cursor that sorts just before all names that start with `text`."""
     if not text:
         return ""
     last = ord(text[-1])
-    if last == 0xE000:  # before it are the surrogates, which are no characters
+    if last == 0xE000:  # skip the surrogates, which are not characters
         last = 0xD800
     return text[:-1] + (chr(last - 1) + "\U0010ffff" if last else "")
 
 
-def holds_at(grant: Grant, path: str) -> bool:
-    """Whether it is for this path, and not only for something below it."""
+def grant_covers(grant: Grant, path: str) -> bool:
+    """Return whether a grant covers `path` itself, rather than only something below it."""
     return f"{path}/".startswith("/" if grant.path == "/" else f"{grant.path}/")

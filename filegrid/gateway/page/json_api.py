@@ -1,4 +1,4 @@
-"""What the page asks and is told, apart from files themselves: JSON."""
+"""Parse the JSON requests of the web page and build its JSON responses."""
 
 from __future__ import annotations
 
@@ -9,39 +9,42 @@ from typing import Any
 from filegrid.gateway.options import verified_body
 from filegrid.http.messages import Answer, HttpError, Request, read_whole
 
-MAX_ASKED_BYTES = 64 * 1024
-"""Two paths of the greatest length fit in."""
+MAX_JSON_BYTES = 64 * 1024
+"""The maximum size of a JSON request body, enough for two paths of maximum length."""
 
-OWN = [("Referrer-Policy", "same-origin"), ("Cross-Origin-Resource-Policy", "same-origin")]
-"""No other site learns of what is here, or makes it part of itself."""
-NO_GUESS = ("X-Content-Type-Options", "nosniff")
+SAME_ORIGIN = [("Referrer-Policy", "same-origin"), ("Cross-Origin-Resource-Policy", "same-origin")]
+"""Headers that keep other sites from learning the page's URLs or embedding its resources."""
+NO_SNIFF = ("X-Content-Type-Options", "nosniff")
 
 
-def told(document: Mapping[str, Any]) -> Answer:
+def json_response(document: Mapping[str, Any]) -> Answer:
     kind = ("Content-Type", "application/json")
-    headers = [kind, NO_GUESS, ("Cache-Control", "no-store"), *OWN]
+    headers = [kind, NO_SNIFF, ("Cache-Control", "no-store"), *SAME_ORIGIN]
     return Answer(headers=headers, body=json.dumps(document).encode())
 
 
-async def asked(request: Request, *names: str) -> dict[str, Any]:
+async def read_json(request: Request, *names: str) -> dict[str, Any]:
     """Read the JSON object in the body.
 
     :raises HttpError: 400 if the body is something else, or has a key that is not in `names`.
     """
     try:
-        found = json.loads(await read_whole(verified_body(request), MAX_ASKED_BYTES))
+        found = json.loads(await read_whole(verified_body(request), MAX_JSON_BYTES))
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict):
-        raise HttpError(400, "the body is a JSON object")
+        raise HttpError(400, "the request body must be a JSON object")
     if unknown := found.keys() - names:
         raise HttpError(400, f"unknown key {min(unknown)[:60]!r}; use {', '.join(names)}")
     return found
 
 
-async def asked_texts(request: Request, *names: str) -> Sequence[str]:
-    """:raises HttpError: 400 where the body does not have them all."""
-    found = await asked(request, *names)
+async def read_strings(request: Request, *names: str) -> Sequence[str]:
+    """Read the JSON body and return the strings under the keys `names`.
+
+    :raises HttpError: 400 if one is missing.
+    """
+    found = await read_json(request, *names)
     return [text_in(found, name) for name in names]
 
 
@@ -57,17 +60,23 @@ def flag_in(found: Mapping[str, Any], name: str) -> bool:
 
 
 def text_in(found: Mapping[str, Any], name: str) -> str:
-    """:raises HttpError: 400 where there is none."""
+    """Return a required string.
+
+    :raises HttpError: 400 if it is missing or not a string.
+    """
     try:
-        text: str = found[name].encode().decode()  # half a surrogate pair is no text
+        text: str = found[name].encode().decode()  # rejects lone surrogates
     except (KeyError, AttributeError, ValueError):
-        raise HttpError(400, f"the body has a text called {name}") from None
+        raise HttpError(400, f"the request body must have a string named {name}") from None
     return text
 
 
 def number_in(found: Mapping[str, Any], name: str) -> int:
-    """:raises HttpError: 400 where there is none that the grid could know."""
+    """Return a required positive integer.
+
+    :raises HttpError: 400 if it is missing or does not fit a signed 64-bit integer.
+    """
     number = found.get(name)
     if type(number) is not int or not 0 < number < 1 << 63:
-        raise HttpError(400, f"the body has a number called {name}")
+        raise HttpError(400, f"the request body must have a positive integer named {name}")
     return number

@@ -1,4 +1,4 @@
-"""The page on the machine of whoever looks at it, without a gateway."""
+"""Serve the web page on the user's own machine, without a gateway (`filegrid page`)."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from twisted.internet.protocol import Factory
 
 from filegrid.client import GridClient
 from filegrid.errors import Unavailable
-from filegrid.gateway.page.local_user import Owner
-from filegrid.gateway.page.router import Page
+from filegrid.gateway.page.local_user import LocalUser
+from filegrid.gateway.page.router import PageRouter
 from filegrid.gateway.status_request import Glance
 from filegrid.http.connection import Connection
 from filegrid.net.pki.authority import Authority
@@ -21,9 +21,11 @@ HOST = "127.0.0.1"
 
 
 class LocalPage(Factory):
-    """:param client: what the page does is done with its certificate.
-    :param authority: the grid's own, where it is at hand.
-    :param gateway: where links lead that are made here.
+    """A server for the web page on the loopback interface.
+
+    :param client: the client whose certificate the page acts with.
+    :param authority: the grid's certificate authority, if it is available locally.
+    :param gateway: the base URL of the share links that this page creates.
     """
 
     noisy = False
@@ -36,20 +38,21 @@ class LocalPage(Factory):
         self._connections: set[Connection] = set()
 
     async def start(self, reactor: Any, port: int) -> str:
-        """Where it is, with what lets its owner in.
+        """Start listening, and return the page's URL including the login secret.
 
-        :param port: 0 for any that is free.
-        :raises Unavailable: where the port is taken.
+        :param port: the TCP port, or 0 for any free port.
+        :raises Unavailable: if the port cannot be bound.
         """
         try:
             self._port = reactor.listenTCP(port, self, interface=HOST)
         except CannotListenError as error:
             raise Unavailable(
-                f"port {port} cannot be taken: {error.socketError}", advice="name another, or none"
+                f"cannot listen on port {port}: {error.socketError}",
+                advice="choose another port, or omit it to use any free port",
             ) from None
         address = f"{HOST}:{self._port.getHost().port}"
-        owner = Owner(self._client, self._client.identity, address)
-        self._page = Page(
+        owner = LocalUser(self._client, self._client.identity, address)
+        self._page = PageRouter(
             self._client,
             owner,
             self._glance,

@@ -1,6 +1,6 @@
-"""Whoever runs the page on his own machine, with his own certificate.
+"""Authenticate the user who runs `filegrid page` with their own certificate.
 
-So an operator has all his rights there, which no gateway lends to anybody.
+An operator has full operator permissions on this page, which a gateway never provides.
 """
 
 from __future__ import annotations
@@ -9,25 +9,23 @@ import hmac
 import secrets
 
 from filegrid.client import GridClient
-from filegrid.gateway.page.sessions import User, cookie_in, refused
+from filegrid.gateway.page.sessions import User, cookie_in, login_required
 from filegrid.http.messages import HttpError, Request
 from filegrid.model import Identity, Role
 
 
-class Owner:
-    """:class:`filegrid.gateway.page.sessions.Users` of one person, who has the address of the page
-    with a secret in it.
+class LocalUser:
+    """A :class:`filegrid.gateway.page.sessions.Users` for one user, who logs in with a secret URL.
 
-    :param address: HOST:PORT where the page is. Another name for this machine, which a site may
-        have made up, opens nothing.
-    :ivar secret: for who opens the page first; it becomes the cookie.
+    :param address: the page's HOST:PORT. Other Host headers are rejected, to prevent DNS rebinding.
+    :ivar secret: the login secret in the URL, which then becomes the session cookie.
     """
 
     def __init__(self, client: GridClient, identity: Identity, address: str) -> None:
         self._client = client
         self._address = address
         self._user = User(identity.name, has_key=False, is_operator=identity.role is Role.OPERATOR)
-        # Browsers give a cookie to every port of a machine: each page needs its own.
+        # Browsers share cookies between the ports of a host, so the name includes the port.
         self._cookie = f"filegrid-{address.rpartition(':')[2]}"
         self.secret = secrets.token_urlsafe(32)
 
@@ -41,13 +39,13 @@ class Owner:
 
     def _check(self, request: Request) -> None:
         if request.headers.get("host") != self._address:
-            raise HttpError(403, f"this page is at {self._address}")
+            raise HttpError(403, f"this page is only served at {self._address}")
         if not self._is_secret(cookie_in(request, self._cookie)):
-            raise refused("open the address that 'filegrid page' says")
+            raise login_required("not logged in; open the URL that 'filegrid page' printed")
 
     async def begin(self, access_key: str, secret_key: str) -> str:
         if not self._is_secret(secret_key):
-            raise refused("open the address that 'filegrid page' says")
+            raise login_required("wrong login secret; open the URL that 'filegrid page' printed")
         return f"{self._cookie}={self.secret}; Path=/; HttpOnly; SameSite=Strict"
 
     def end(self) -> str:

@@ -1,6 +1,6 @@
-"""What operators do with the machines: empty chunk servers, and let another head lead.
+"""The web page's API for operators: drain chunk servers and transfer leadership.
 
-Nothing is decided here: the heads refuse what somebody may not do.
+This module checks no permissions; the heads do.
 """
 
 from __future__ import annotations
@@ -8,12 +8,15 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from filegrid.gateway.files import ClientFor
-from filegrid.gateway.page.json_api import asked, asked_texts, flag_in, text_in, told
+from filegrid.gateway.page.json_api import flag_in, json_response, read_json, read_strings, text_in
 from filegrid.http.messages import Answer, Handler, Request
 
 
-class Operating:
-    """:param client_for: the grid as whoever sent a request may use it."""
+class OperatorApi:
+    """The request handlers for operator actions.
+
+    :param client_for: returns a client that acts for the sender of a request.
+    """
 
     def __init__(self, client_for: ClientFor) -> None:
         self._client_for = client_for
@@ -23,15 +26,15 @@ class Operating:
         }
 
     async def _drain(self, request: Request) -> Answer:
-        """``undo`` ends it, and ``ask`` only says what it would do."""
+        """Drain a server or rack. ``undo`` cancels the drain, and ``ask`` makes it a dry run."""
         client = await self._client_for(request)
-        found = await asked(request, "target", "undo", "ask")
+        found = await read_json(request, "target", "undo", "ask")
         undo, dry_run = flag_in(found, "undo"), flag_in(found, "ask")
         servers = await client.drain(text_in(found, "target"), undo=undo, dry_run=dry_run)
-        return told({"servers": servers})
+        return json_response({"servers": servers})
 
     async def _lead(self, request: Request) -> Answer:
         client = await self._client_for(request)
-        (head,) = await asked_texts(request, "head")
+        (head,) = await read_strings(request, "head")
         await client.hand_over(head)
         return Answer(status=204)

@@ -1,9 +1,9 @@
-"""Who uses the page: a cookie that was given for a key, or a client's certificate.
+"""Authenticate users of the web page by session cookie or by client certificate.
 
-No gateway keeps a session, and each knows those that others began. The cookie says whose it is and
-when it ends, with a MAC over both. The key of the MAC is derived from the secret key, by heads, for
-this purpose and day alone (:mod:`filegrid.auth.access_keys`). So the cookie opens nothing but the
-page, its end cannot be put off, and it is worth nothing any more once the key is removed.
+Sessions are stateless, so every gateway accepts the cookies of the others. A cookie holds the
+access key, the expiry time and a MAC over both. The heads derive the MAC key from the secret key,
+for this purpose and one day only (:mod:`filegrid.auth.access_keys`). A cookie is therefore valid
+only for the page, cannot be extended, and stops working when the access key is removed.
 """
 
 from __future__ import annotations
@@ -20,23 +20,27 @@ from filegrid.http.messages import HttpError, Request
 from filegrid.model import USERS
 
 COOKIE = "__Host-filegrid"
-"""Browsers take a name that begins so only over HTTPS, and from this very host."""
+"""The cookie's name. Browsers accept the prefix ``__Host-`` only over HTTPS and from the exact
+host.
+"""
 
 SESSION_SECONDS = 12 * 3600
-"""Heads derive keys of the last 8 days, so it could be a week at most."""
+"""The lifetime of a session. It cannot exceed a week, as heads derive keys for the last 8 days
+only.
+"""
 
-AHEAD_SECONDS = 15 * 60
-"""That the clock of the gateway where a session began may be ahead of another's."""
+MAX_CLOCK_SKEW_SECONDS = 15 * 60
+"""How far the clock of the gateway that issued a cookie may be ahead of this gateway's."""
 
 _PURPOSE = ("filegrid", "page")
-"""Region and service of the signing key."""
+"""The region and service of the signing key for cookies."""
 
 _CHALLENGE = [("WWW-Authenticate", 'Cookie realm="FileGrid"')]
-"""Not "Basic": browsers would ask for a password in a window of their own."""
+"""The 401 challenge. "Basic" would make browsers show their own password dialog."""
 
 
 class User(NamedTuple):
-    """Whoever sent a request; rights are granted to his name."""
+    """The authenticated sender of a request. Grants refer to `name`."""
 
     name: str
     has_key: bool
@@ -44,35 +48,35 @@ class User(NamedTuple):
 
 
 class Users(Protocol):
-    """Knows who sent a request."""
+    """The interface that authenticates requests of the web page."""
 
     async def user(self, request: Request) -> User:
-        """As the heads know him now.
+        """Return the sender of a request, after verifying the credentials with the heads.
 
-        :raises HttpError: 401 where nobody is logged in.
-        :raises NotPermitted: where his certificate was revoked.
+        :raises HttpError: 401 if the sender is not logged in.
+        :raises NotPermitted: if the sender's certificate was revoked.
         """
 
     async def client_for(self, request: Request) -> GridClient:
-        """The grid as he may use it.
+        """Return a client that acts for the sender of a request.
 
-        :raises HttpError: 401 where nobody is logged in.
+        :raises HttpError: 401 if the sender is not logged in.
         """
 
     async def begin(self, access_key: str, secret_key: str) -> str:
-        """The cookie for who shows a key, as ``Set-Cookie`` has it.
+        """Log in with an access key, and return the ``Set-Cookie`` value of the session.
 
-        :raises HttpError: 401 where there is no such key, or it has another secret.
+        :raises HttpError: 401 if the access key is unknown or the secret key is wrong.
         """
 
     def end(self) -> str:
-        """What takes the cookie away again."""
+        """Return the ``Set-Cookie`` value that deletes the session cookie."""
 
 
 class Sessions:
-    """:class:`Users` of a gateway.
+    """The gateway's implementation of :class:`Users`.
 
-    :param client: the gateway's own.
+    :param client: the gateway's own client.
     """
 
     def __init__(self, client: GridClient, callers: Callers) -> None:
@@ -87,7 +91,7 @@ class Sessions:
         except NoSuchPath:
             wanted = b""
         if not hmac.compare_digest(shown, wanted):
-            raise refused("there is no such access key, or its secret key is another one")
+            raise login_required("the access key or the secret key is wrong")
         value = f"{access_key}.{ends}.{_mac(wanted, access_key, ends)}"
         return _cookie(value, SESSION_SECONDS)
 
@@ -95,38 +99,38 @@ class Sessions:
         return _cookie("", 0)
 
     async def client_for(self, request: Request) -> GridClient:
-        return self._callers.acting_for(await self._asker(request))
+        return self._callers.acting_for(await self._principal(request))
 
     async def user(self, request: Request) -> User:
-        asker, holder = await self._asker(request), request.identity
+        asker, holder = await self._principal(request), request.identity
         if holder is not None and asker == as_asker(holder):
-            await self._callers.acting_for(asker).status()  # only the heads know who was revoked
+            await self._callers.acting_for(asker).status()  # only the heads know of revocations
             return User(holder.name, has_key=False)
         today = _day(int(self._now()) + SESSION_SECONDS)
         try:
             name, _ = await self._client.accounts.signing_key(asker, today, *_PURPOSE)
         except NotPermitted:
-            raise refused("the key was removed") from None
+            raise login_required("the access key was removed") from None
         return User(name, has_key=True)
 
-    async def _asker(self, request: Request) -> str:
-        """What the heads are told of him: an access key, or what stands for a certificate."""
-        access_key = await self._holder(request)
+    async def _principal(self, request: Request) -> str:
+        """Return the principal to send to the heads: an access key, or a certificate's identity."""
+        access_key = await self._cookie_key(request)
         if access_key is not None:
             return access_key
         holder = request.identity
         if holder is None or holder.role not in USERS:
-            raise refused("log in")
+            raise login_required("not logged in")
         return as_asker(holder)
 
-    async def _holder(self, request: Request) -> str | None:
-        """The access key that the cookie was given for; None where there is no good one."""
+    async def _cookie_key(self, request: Request) -> str | None:
+        """Return the access key of the session cookie, or None if there is no valid cookie."""
         access_key, _, rest = cookie_in(request, COOKIE).partition(".")
         text, _, mac = rest.partition(".")
         if not (text.isascii() and text.isdigit() and len(text) <= 12):
             return None
         ends = int(text)
-        if not 0 < ends - self._now() <= SESSION_SECONDS + AHEAD_SECONDS:
+        if not 0 < ends - self._now() <= SESSION_SECONDS + MAX_CLOCK_SKEW_SECONDS:
             return None
         try:
             key = await self._callers.signing_key(access_key, _day(ends), *_PURPOSE)
@@ -140,7 +144,7 @@ class Sessions:
 
 
 def _day(ends: int) -> str:
-    """On which a session began that ends then."""
+    """Return the start date, as YYYYMMDD, of a session that expires at `ends`."""
     return f"{datetime.fromtimestamp(ends - SESSION_SECONDS, timezone.utc):%Y%m%d}"
 
 
@@ -154,7 +158,7 @@ def _cookie(value: str, seconds: int) -> str:
 
 
 def cookie_in(request: Request, wanted: str) -> str:
-    """The value of a cookie; empty where it is not there."""
+    """Return the value of a cookie, or "" if the request does not have it."""
     for one in (request.headers.get("cookie") or "").split(";"):
         name, _, value = one.strip().partition("=")
         if name == wanted:
@@ -162,6 +166,6 @@ def cookie_in(request: Request, wanted: str) -> str:
     return ""
 
 
-def refused(what: str) -> HttpError:
-    """He has to log in, or to do so again."""
+def login_required(what: str) -> HttpError:
+    """Return the 401 error that makes the page show its login form."""
     return HttpError(401, what, _CHALLENGE)

@@ -1,7 +1,7 @@
-"""What people see who have a link: a folder, a place for their files, or that it has ended.
+"""Render the HTML pages of share links: a folder listing, an upload form, or an expiry notice.
 
-Plain markup, which needs no script but to send files. All that comes from the grid goes through
-:func:`_name` or :func:`_target`.
+Only the upload form needs JavaScript. All text from the grid is escaped by :func:`_name` or
+:func:`_target`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from html import escape
 from urllib.parse import quote
 
 from filegrid.client import GridClient, Stat
-from filegrid.gateway.page.assets import POLICY
+from filegrid.gateway.page.assets import CONTENT_SECURITY_POLICY
 from filegrid.model import UPLOADS
 
 HEADERS = [
     ("Content-Type", "text/html; charset=utf-8"),
-    ("Content-Security-Policy", POLICY),
+    ("Content-Security-Policy", CONTENT_SECURITY_POLICY),
     ("X-Content-Type-Options", "nosniff"),
 ]
 
@@ -49,24 +49,26 @@ _DROP = """<h1>Send files to {name}</h1>
 page's URL, ending in a slash.</p></noscript>
 """
 
-_ENDED = """<h1>This link is no longer valid</h1>
+_EXPIRED = """<h1>This link is no longer valid</h1>
 <p>It has expired or was removed, or its target no longer exists. Ask the sender for a new link.</p>
 """
 
-_UNSEEN = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
-"""What would move the text around it, or break its line."""
+_CONTROL = re.compile("[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+"""Matches control and bidirectional characters, which would break the line or reorder nearby
+text.
+"""
 
 _UNITS = ("bytes", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
-def ended() -> bytes:
-    return f"{_begin('Link not valid')}{_ENDED}{_FOOT}".encode()
+def expired_page() -> bytes:
+    return f"{_begin('Link not valid')}{_EXPIRED}{_FOOT}".encode()
 
 
-def drop(folder: str) -> bytes:
-    """Where to leave files.
+def upload_page(folder: str) -> bytes:
+    """Render the upload form of an upload link.
 
-    :param folder: its name.
+    :param folder: the name of the target folder.
     """
     script = '<script type="module" src="/page/shared.js"></script>\n'
     name = _name(folder or "this folder")
@@ -76,10 +78,10 @@ def drop(folder: str) -> bytes:
 async def listing(
     client: GridClient, path: str, top: str, names: Sequence[str]
 ) -> AsyncGenerator[bytes, None]:
-    """What is in a folder, a page of it at a time.
+    """Stream the HTML listing of a shared folder, one page of entries at a time.
 
-    :param top: the target at which the shared folder is, page's URL, ending in a slash.
-    :param names: of the folders from there on, the shared one first.
+    :param top: the URL path of the shared folder, ending in a slash.
+    :param names: the folder names from the shared folder down to `path`.
     """
     yield f"{_begin(names[-1])}<h1>{_crumbs(top, names)}</h1>\n".encode()
     here = _target(top, names[1:])
@@ -122,7 +124,7 @@ def _target(top: str, names: Sequence[str]) -> str:
 
 
 def _visible(name: str) -> str:
-    return _UNSEEN.sub("\ufffd", name)
+    return _CONTROL.sub("\ufffd", name)
 
 
 def _name(name: str) -> str:

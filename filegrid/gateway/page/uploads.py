@@ -1,9 +1,9 @@
-"""Large files come in pieces, so that a connection that is lost costs one piece and not all.
+"""Resumable uploads from the web page: a lost connection costs one piece, not the whole file.
 
-Each piece is a file like others, put below ``/page/files``. They lie where S3's uploads in parts do
-(:mod:`filegrid.gateway.s3.upload_folders`), and share their end
-(:mod:`filegrid.gateway.upload_expiry`). So any gateway goes on with them, also when the page was
-closed meanwhile and the same file is chosen again.
+Each piece is an ordinary file, written through ``/page/files``. Pieces are stored and expired like
+the parts of S3 multipart uploads (:mod:`filegrid.gateway.s3.upload_folders`,
+:mod:`filegrid.gateway.upload_expiry`). Any gateway can therefore resume an upload, even after the
+page was closed, if the user selects the same file again.
 """
 
 from __future__ import annotations
@@ -17,23 +17,26 @@ from typing import Any, NamedTuple
 from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.files import ClientFor, with_parents
-from filegrid.gateway.page.json_api import asked, flag_in, number_in, text_in, told
+from filegrid.gateway.page.json_api import flag_in, json_response, number_in, read_json, text_in
 from filegrid.gateway.s3.upload_folders import at_depth, depths
 from filegrid.gateway.upload_expiry import begin_upload, finish_upload
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 from filegrid.model import BLOCK_BYTES, join_path, split_path
 
-LEAST_PIECE_BYTES = 32 * 1024 * 1024
-"""Half a minute at 10 Mbit/s, which a lost connection costs at most."""
+MIN_PIECE_BYTES = 32 * 1024 * 1024
+"""The minimum piece size. Resending a piece takes about half a minute at 10 Mbit/s."""
 
 MAX_PIECES = 10_000
-"""That can be joined at once."""
+"""The maximum number of files that one join can concatenate."""
 
 _KEYS = ("path", "size", "changed", "type", "replaces")
 
 
-class Pieces:
-    """:param client_for: the grid as whoever sent a request may use it."""
+class UploadsApi:
+    """The request handlers for resumable uploads.
+
+    :param client_for: returns a client that acts for the sender of a request.
+    """
 
     def __init__(self, client_for: ClientFor) -> None:
         self._client_for = client_for
@@ -43,29 +46,31 @@ class Pieces:
         }
 
     async def _begin(self, request: Request) -> Answer:
-        """In which folder the pieces go, how long they are, and which are there already."""
+        """Start or resume an upload. Return its folder, its piece size, and the pieces already
+        stored.
+        """
         client = await self._client_for(request)
-        upload = await _upload_in(client, await asked(request, *_KEYS))
+        upload = await _upload_in(client, await read_json(request, *_KEYS))
         folder = await upload.find(client)
         if folder is None:
             make = partial(client.mkdir, parents=True)
             folder = await begin_upload(client, upload.path, upload.tag, make)
         there = [int(one.name) async for one in client.listdir(folder) if one.name.isdecimal()]
-        return told({"folder": folder, "piece_bytes": upload.piece_bytes, "there": there})
+        return json_response({"folder": folder, "piece_bytes": upload.piece_bytes, "there": there})
 
     async def _end(self, request: Request) -> Answer:
-        """Make the file of its pieces. It may be asked for again where the answer was lost."""
+        """Join the pieces into the file. This is idempotent, in case the response is lost."""
         client = await self._client_for(request)
-        found = await asked(request, *_KEYS)
+        found = await read_json(request, *_KEYS)
         upload = await _upload_in(client, found)
         folder = await upload.find(client)
         if folder is None:
             if await _has_size(client, upload.path, upload.size):
                 return Answer(status=204)
-            raise HttpError(409, "its pieces are not there any more; send it again")
+            raise HttpError(409, "the uploaded pieces no longer exist; upload the file again")
         pieces = [one async for one in client.listdir(folder)]
         if sum(one.size for one in pieces) != upload.size:
-            raise HttpError(409, "some of its pieces are missing; send it again")
+            raise HttpError(409, "some uploaded pieces are missing; upload the file again")
 
         async def join(completes: str | None) -> Stat:
             work = partial(
@@ -80,12 +85,16 @@ class Pieces:
 
         await finish_upload(client, folder, join)
         with suppress(GridError):
-            await client.remove(folder.rpartition("/")[0], now=True)  # others may be under way
+            # fails if other uploads use it
+            await client.remove(folder.rpartition("/")[0], now=True)
         return Answer(status=204)
 
 
-class Upload(NamedTuple):
-    """:ivar tag: tells it from others."""
+class ResumableUpload(NamedTuple):
+    """A resumable upload.
+
+    :ivar tag: identifies the upload by its path, size, modification time and piece size.
+    """
 
     path: str
     size: int
@@ -93,7 +102,7 @@ class Upload(NamedTuple):
     tag: str
 
     async def find(self, client: GridClient) -> str | None:
-        """The folder of its pieces; None where there is none yet, or no more."""
+        """Return the folder that holds the pieces, or None if it does not exist."""
         for depth in depths(self.path):
             with suppress(NoSuchPath, NotPermitted):
                 async for one in client.listdir(at_depth(self.path, depth)):
@@ -102,20 +111,25 @@ class Upload(NamedTuple):
         return None
 
 
-async def _upload_in(client: GridClient, found: Mapping[str, Any]) -> Upload:
-    """:raises HttpError: 400 where that is none."""
+async def _upload_in(client: GridClient, found: Mapping[str, Any]) -> ResumableUpload:
+    """Build the upload that a JSON request describes.
+
+    :raises HttpError: 400 if a field is missing or invalid.
+    """
     path, size = join_path(split_path(text_in(found, "path"))), number_in(found, "size")
     settings = await client.settings()
     length = piece_bytes(size, settings.chunk_bytes)
     known = f"{size} {number_in(found, 'changed')} {length} {path}"
     tag = sha256(known.encode()).hexdigest()[:16]
-    return Upload(path, size, length, tag)
+    return ResumableUpload(path, size, length, tag)
 
 
 def piece_bytes(size: int, chunk_bytes: int) -> int:
-    """The length of all pieces but the last: such that they can be joined as they are, which is one
-    chunk or several whole ones."""
-    least = max(LEAST_PIECE_BYTES, -(-size // MAX_PIECES))
+    """Return the size of every piece but the last.
+
+    A piece is at most one chunk, or a whole number of chunks, so that pieces join without copying.
+    """
+    least = max(MIN_PIECE_BYTES, -(-size // MAX_PIECES))
     unit = BLOCK_BYTES if least <= chunk_bytes else chunk_bytes
     return -(-least // unit) * unit
 

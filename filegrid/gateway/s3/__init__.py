@@ -1,1 +1,1 @@
-"""The files of a grid for programs that speak S3: buckets are the folders at the top."""
+"""The S3 API. Buckets are the grid's top-level folders."""

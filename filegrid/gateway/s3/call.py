@@ -1,4 +1,4 @@
-"""One request of S3, as those see it who answer it."""
+"""The context that S3 operation handlers receive, and helpers for their responses."""
 
 from __future__ import annotations
 
@@ -17,9 +17,11 @@ from filegrid.http.messages import Answer, Request
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Call:
-    """:ivar region: for which the request was signed. Any is: there is one place.
-    :ivar client: may do what the key may that signed the request.
+class S3Call:
+    """An authenticated S3 request.
+
+    :ivar region: the region that the request was signed for. Any region is accepted.
+    :ivar client: a client with the permissions of the access key that signed the request.
     """
 
     request: Request
@@ -30,16 +32,16 @@ class Call:
 
     @property
     def bucket(self) -> str:
-        """The path of its folder."""
+        """The grid path of the bucket's folder."""
         return bucket_path(self.target.bucket)
 
     @property
     def path(self) -> str:
-        """That of the object."""
+        """The grid path of the object."""
         return key_path(self.target.bucket, self.target.key)
 
 
-Handler: TypeAlias = Callable[[Call], Coroutine[Deferred[Any], Any, Answer]]
+Handler: TypeAlias = Callable[[S3Call], Coroutine[Deferred[Any], Any, Answer]]
 
 
 def xml(name: str, value: Value) -> Answer:
@@ -47,5 +49,5 @@ def xml(name: str, value: Value) -> Answer:
 
 
 def iso(seconds: float) -> str:
-    """As documents have times."""
+    """Format a time in ISO 8601, as in S3's XML documents."""
     return strftime("%Y-%m-%dT%H:%M:%S", gmtime(seconds)) + f".{int(seconds * 1000) % 1000:03d}Z"

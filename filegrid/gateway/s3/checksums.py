@@ -1,4 +1,4 @@
-"""The checksums with which clients send what they store, and those they ask for.
+"""Compute, verify and combine S3 checksums.
 
 https://docs.aws.amazon.com/AmazonS3/latest/userguide/checking-object-integrity.html
 """
@@ -19,7 +19,9 @@ from filegrid.http.messages import Headers
 from filegrid.runtime import Bytes
 
 PREFIX = "x-amz-checksum-"
-"""Of the headers; `algorithm`, `type` and `mode` follow it as well as the names of checksums."""
+"""The prefix of checksum headers. It is followed by an algorithm's name, `algorithm`, `type` or
+`mode`.
+"""
 
 MD5 = "md5"
 
@@ -27,8 +29,8 @@ COMPOSITE = "COMPOSITE"
 FULL_OBJECT = "FULL_OBJECT"
 
 
-class Running(Protocol):
-    """A checksum that is being made, as :mod:`hashlib` has them."""
+class Hasher(Protocol):
+    """An incremental checksum with the interface of :mod:`hashlib`."""
 
     def update(self, data: Bytes, /) -> None: ...
 
@@ -36,8 +38,10 @@ class Running(Protocol):
 
 
 class Crc:
-    """:param step: the checksum of what came before and some more.
-    :param size: bytes of the result.
+    """An incremental CRC.
+
+    :param step: computes the new CRC from more data and the previous CRC.
+    :param size: the size of the digest in bytes.
     """
 
     def __init__(self, step: Callable[[Bytes, int], int], size: int) -> None:
@@ -52,7 +56,7 @@ class Crc:
         return self._value.to_bytes(self._size, "big")
 
 
-ALGORITHMS: Mapping[str, Callable[[], Running]] = {
+ALGORITHMS: Mapping[str, Callable[[], Hasher]] = {
     "crc32": lambda: Crc(zlib.crc32, 4),
     "crc32c": lambda: Crc(crt.crc32c, 4),
     "crc64nvme": lambda: Crc(crt.crc64nvme, 8),
@@ -65,8 +69,11 @@ ALGORITHMS: Mapping[str, Callable[[], Running]] = {
 _SIZES = {"crc32": 4, "crc32c": 4, "crc64nvme": 8, "sha1": 20, "sha256": 32, "sha512": 64, MD5: 16}
 
 
-def begin(name: str) -> Running:
-    """:raises S3Error: where there is no such checksum, or it cannot be made here."""
+def new_hasher(name: str) -> Hasher:
+    """Return a new hasher for an algorithm.
+
+    :raises S3Error: if the algorithm is not supported.
+    """
     if name not in ALGORITHMS:
         raise not_there(f"the checksum {name[:40].upper()}")
     return ALGORITHMS[name]()
@@ -80,7 +87,7 @@ def requested_algorithm(headers: Headers) -> str | None:
     name = headers.get(f"{PREFIX}algorithm") or headers.get("x-amz-sdk-checksum-algorithm")
     if not name:
         return None
-    begin(name.lower())
+    new_hasher(name.lower())
     return name.lower()
 
 
@@ -117,22 +124,25 @@ def multipart_type(name: str, requested: str) -> str:
 
 
 class Checksums:
-    """Of one body, all at once.
+    """Several checksums of one body, computed in a single pass.
 
-    :ivar size: bytes so far.
+    :ivar size: the number of bytes hashed so far.
     """
 
     def __init__(self, names: Iterable[str]) -> None:
-        """:raises S3Error: as :func:`begin`."""
+        """Start one checksum per name.
+
+        :raises S3Error: if an algorithm is not supported.
+        """
         self.size = 0
-        self._running = {name: begin(name) for name in names}
+        self._running = {name: new_hasher(name) for name in names}
 
     def add(self, name: str) -> None:
         """Compute one more checksum. Call this before the first :meth:`update`."""
-        self._running[name] = begin(name)
+        self._running[name] = new_hasher(name)
 
     def update(self, pieces: Iterable[Bytes]) -> None:
-        """Takes its time, and so is run in a thread."""
+        """Hash more data. This is CPU-bound, so run it in a thread."""
         for piece in pieces:
             self.size += len(piece)
             for one in self._running.values():
@@ -142,28 +152,31 @@ class Checksums:
         return self._running[name].digest()
 
     def check(self, name: str, expected: str) -> None:
-        """:param expected: in base64, as headers have it.
-        :raises S3Error: where the body has another one.
+        """Verify one checksum of the body.
+
+        :param expected: the checksum in base64, as in headers.
+        :raises S3Error: if the checksum does not match.
         """
         if self.digest(name) != decoded(name, expected):
             found = encoded(self.digest(name))
             raise S3Error(
                 "BadDigest",
-                f"the {name.upper()} of what came is {found}, not {expected}; nothing was stored",
+                f"the {name.upper()} of the received body is {found}, not {expected}; nothing "
+                "was stored",
             )
 
 
 def combined(name: str, parts: Sequence[tuple[str, int]], *, whole: bool) -> str:
-    """The checksum of what is made of several parts, as S3 writes it.
+    """Return the checksum of a multipart object in S3's format.
 
-    :param parts: the checksum of each in base64, and its length.
-    :param whole: as if it was made over all bytes, which only CRCs allow; otherwise it is made over
-        the checksums, and a hyphen and their number follow it.
-    :raises S3Error: where it cannot be made here.
+    :param parts: the base64 checksum and the length of each part.
+    :param whole: compute the checksum of all bytes, which only CRCs allow. Otherwise the result is
+        the checksum of the parts' checksums, followed by a hyphen and the number of parts.
+    :raises S3Error: if the algorithm is not supported.
     """
     digests = [decoded(name, text) for text, _ in parts]
     if not whole or not name.startswith("crc"):
-        running = begin(name)
+        running = new_hasher(name)
         running.update(b"".join(digests))
         return f"{encoded(running.digest())}-{len(parts)}"
     combine = getattr(crt, f"combine_{name}")
@@ -178,11 +191,14 @@ def encoded(digest: bytes) -> str:
 
 
 def decoded(name: str, text: str) -> bytes:
-    """:raises S3Error: where it is none of this name."""
+    """Decode a base64 checksum.
+
+    :raises S3Error: if it is not a valid digest for the algorithm.
+    """
     try:
         digest = b64decode(text, validate=True)
     except (binascii.Error, ValueError):
         digest = b""
     if len(digest) != _SIZES[name]:
-        raise S3Error("InvalidDigest", f"{text[:100]!r} is no {name.upper()} in base64")
+        raise S3Error("InvalidDigest", f"{text[:100]!r} is not a base64-encoded {name.upper()}")
     return digest

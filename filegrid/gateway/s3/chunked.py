@@ -1,8 +1,8 @@
-"""Bodies in the framing `aws-chunked`, with which clients send what they only know at the end.
+"""Decode `aws-chunked` bodies, in which clients send signatures and checksums while streaming.
 
     SIZE[;chunk-signature=HEX] CR LF  BYTES CR LF  ...  0[;...] CR LF  [NAME:VALUE CR LF ...] CR LF
 
-Pure: any split of the bytes gives the same contents, trailer and errors.
+The decoder does no I/O, and its output and errors do not depend on how the input is split. See
 https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming-trailers.html
 """
 
@@ -17,7 +17,7 @@ from filegrid.gateway.s3.signature import Chain
 from filegrid.runtime import Bytes
 
 MAX_LINE_BYTES = 1024
-"""A signature and a size are a tenth of it, the longest checksum as well."""
+"""The maximum length of a chunk header or trailer line, about ten times the longest valid one."""
 MAX_TRAILER_LINES = 16
 
 _CHUNK_LINE = re.compile(rb"([0-9A-Fa-f]{1,15})(?:;chunk-signature=([0-9a-f]{64}))?\r\n")
@@ -26,12 +26,12 @@ _TRAILER_SIGNATURE = "x-amz-trailer-signature"
 
 
 class ChunkedBody:
-    """What a framed body holds.
+    """An incremental decoder for one `aws-chunked` body.
 
-    :param chain: checks the signatures, where the chunks have some.
-    :param trailer: whether headers may follow the last chunk.
-    :ivar fields: those headers.
-    :ivar is_whole: whether the end was there.
+    :param chain: verifies the chunk signatures, or None if the chunks are unsigned.
+    :param trailer: whether trailing headers may follow the last chunk.
+    :ivar fields: the trailing headers.
+    :ivar is_whole: whether the end of the body has been decoded.
     """
 
     def __init__(self, chain: Chain | None, *, trailer: bool) -> None:
@@ -40,18 +40,18 @@ class ChunkedBody:
         self._chain = chain
         self._takes_trailer = trailer
         self._line = bytearray()
-        self._was_bare = False  # the line before, in the trailer
-        self._left = 0  # of a chunk
+        self._was_bare = False  # the previous trailer line ended with a bare LF
+        self._left = 0  # bytes remaining in the current chunk
         self._digest = sha256()
         self._signature = ""
-        self._trailer_lines = bytearray()  # as they are signed
+        self._trailer_lines = bytearray()  # in the canonical form that is signed
         self._on_line: Callable[[bytes], None] = self._begin_chunk
 
     def feed(self, data: Bytes) -> Iterator[memoryview]:
-        """The contents in `data`, which are parts of it; what is there may be used once the
-        iterator has ended.
+        """Yield the payload in `data`, as slices of it. Use them only after exhausting the
+        iterator.
 
-        :raises S3Error: where the framing or a signature is broken.
+        :raises S3Error: if the framing or a signature is invalid.
         """
         view = memoryview(data)
         while view:
@@ -65,7 +65,9 @@ class ChunkedBody:
                 view = self._take_line(view)
 
     def _take_line(self, view: memoryview) -> memoryview:
-        """Add to the line, and look at it once it is whole; returns what is behind it."""
+        """Buffer input up to the end of a line, handle a complete line, and return the remaining
+        input.
+        """
         head = bytes(view[: MAX_LINE_BYTES - len(self._line)])
         at = head.find(b"\n")
         if at >= 0:
@@ -76,15 +78,15 @@ class ChunkedBody:
             self._line.clear()
             self._on_line(line)
         elif len(self._line) == MAX_LINE_BYTES:
-            raise _broken(f"a line is longer than {MAX_LINE_BYTES} bytes")
+            raise _malformed(f"a line is longer than {MAX_LINE_BYTES} bytes")
         return view[len(head) :]
 
-    # What a line may be, in turn.
+    # Line handlers, one for each state of the decoder
 
     def _begin_chunk(self, line: bytes) -> None:
         found = _CHUNK_LINE.fullmatch(line)
         if found is None:
-            raise _broken("a chunk does not begin with its size")
+            raise _malformed("a chunk does not start with its size")
         if self._chain is not None and found[2] is None:
             raise S3Error("SignatureDoesNotMatch", "a chunk of the body has no signature")
         self._signature = (found[2] or b"").decode()
@@ -96,7 +98,7 @@ class ChunkedBody:
 
     def _end_chunk(self, line: bytes) -> None:
         if line != _END:
-            raise _broken("a chunk is longer than it says")
+            raise _malformed("a chunk is longer than its declared size")
         self._check_chunk()
         self._on_line = self._begin_chunk
 
@@ -112,14 +114,14 @@ class ChunkedBody:
             else:
                 self._end()
             return
-        # Programs in Go end these with LF, and add CR LF once.
+        # Go clients end trailer lines with LF, and then add one CR LF.
         self._was_bare = not line.endswith(_END)
         name, colon, value = line.decode("latin-1").partition(":")
         name, value = name.strip().lower(), value.strip()
         if not colon or not self._takes_trailer or len(self.fields) == MAX_TRAILER_LINES:
-            raise _broken("there is something behind the last chunk")
+            raise _malformed("unexpected data follows the last chunk")
         if name in self.fields:
-            raise _broken(f"{name[:60]} is said twice")
+            raise _malformed(f"the trailer {name[:60]} is repeated")
         self.fields[name] = value
         if name != _TRAILER_SIGNATURE:
             self._trailer_lines += f"{name}:{value}\n".encode("latin-1")
@@ -129,12 +131,12 @@ class ChunkedBody:
         if self._chain is not None and self._takes_trailer:
             self._chain.check_trailer(sha256(self._trailer_lines).hexdigest(), signature)
         self.is_whole = True
-        self._on_line = self._nothing
+        self._on_line = self._after_end
 
-    def _nothing(self, line: bytes) -> None:
+    def _after_end(self, line: bytes) -> None:
         if line != _END:
-            raise _broken("there is something behind its end")
+            raise _malformed("unexpected data follows the end of the body")
 
 
-def _broken(what: str) -> S3Error:
-    return S3Error("IncompleteBody", f"the body is not aws-chunked as it says: {what}")
+def _malformed(what: str) -> S3Error:
+    return S3Error("IncompleteBody", f"invalid aws-chunked body: {what}")

@@ -1,6 +1,6 @@
-"""The end of an upload: its parts become one file, which shares their chunks.
+"""CompleteMultipartUpload: join the parts into one file that shares their chunks.
 
-Bytes are moved only behind a part that is not as long as the first.
+Data is only copied after a part whose length differs from that of the first part.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from xml.etree.ElementTree import Element
 
 from filegrid.client import GridClient, Stat
 from filegrid.errors import AlreadyExists, NoSuchPath, NotAFolder, VersionConflict
-from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.checksums import (
     FULL_OBJECT,
     PREFIX,
@@ -24,7 +24,7 @@ from filegrid.gateway.s3.checksums import (
     requested_algorithm,
     type_of,
 )
-from filegrid.gateway.s3.copy_sources import Borrowed, size_of, whole_source, with_bytes
+from filegrid.gateway.s3.copy_sources import CopiedRange, materialize, size_of, whole_source
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.long_requests import answer_when_done
 from filegrid.gateway.s3.object_store import in_folder, parent_of, tidy_if_allowed
@@ -38,24 +38,24 @@ from filegrid.gateway.upload_expiry import finish_upload
 from filegrid.http.messages import Answer
 from filegrid.model import INITIATOR
 
-LEAST_PART_BYTES = 5 * 1024 * 1024
-"""Of all but the last, as S3 has it; files of shorter chunks are slow to read."""
+MIN_PART_BYTES = 5 * 1024 * 1024
+"""S3's minimum size for every part but the last. Files with smaller chunks are slow to read."""
 
 _OF_UPLOAD = (KEY, ALGORITHM, TYPE, INITIATOR)
 
 
-async def complete_upload(call: Call) -> Answer:
+async def complete_upload(call: S3Call) -> Answer:
     checksums = call.incoming.take_checksums()
     data, _ = await call.incoming.read(MAX_BYTES)
-    wanted = _wanted(parse(data, "CompleteMultipartUpload"))
+    wanted = _requested_parts(parse(data, "CompleteMultipartUpload"))
     work = _complete(call, wanted, checksums)
     return await answer_when_done(call, "CompleteMultipartUploadResult", work)
 
 
-class Wanted(NamedTuple):
-    """A part that the object is to have.
+class RequestedPart(NamedTuple):
+    """A part that the request lists for the object.
 
-    :ivar checksums: in base64, by their names.
+    :ivar checksums: the part's base64 checksums, by algorithm.
     """
 
     number: int
@@ -63,41 +63,50 @@ class Wanted(NamedTuple):
     checksums: dict[str, str]
 
 
-def _wanted(root: Element) -> list[Wanted]:
+def _requested_parts(root: Element) -> list[RequestedPart]:
     parts = []
     for element in root.findall("Part"):
         number = text_of(element, "PartNumber").strip()
         if not re.fullmatch("[0-9]{1,5}", number):
-            raise S3Error("MalformedXML", "each part has a PartNumber")
+            raise S3Error("MalformedXML", "every part must have a valid PartNumber")
         sums = {
             child.tag.removeprefix("Checksum").lower(): child.text
             for child in element
             if child.tag.startswith("Checksum") and child.text
         }
-        parts.append(Wanted(int(number), text_of(element, "ETag").strip().strip('"'), sums))
+        parts.append(RequestedPart(int(number), text_of(element, "ETag").strip().strip('"'), sums))
     if not 0 < len(parts) <= MAX_PARTS:
-        raise S3Error("MalformedXML", f"an object has 1 to {MAX_PARTS} parts")
+        raise S3Error("MalformedXML", f"the request must list 1 to {MAX_PARTS} parts")
     numbers = [part.number for part in parts]
     if numbers != sorted(set(numbers)):
-        raise S3Error("InvalidPartOrder", "the parts are named in the order of their numbers")
+        raise S3Error(
+            "InvalidPartOrder", "the parts must be listed in ascending order of part number"
+        )
     return parts
 
 
-async def _complete(call: Call, wanted: Sequence[Wanted], checksums: Mapping[str, str]) -> Value:
-    """:param checksums: the values that the client expects for the object, by algorithm."""
+async def _complete(
+    call: S3Call, wanted: Sequence[RequestedPart], checksums: Mapping[str, str]
+) -> Value:
+    """Complete the upload and return the result document.
+
+    :param checksums: the values that the client expects for the object, by algorithm.
+    """
     client, upload_id = call.client, call.target.get("uploadId")
     try:
         upload = await find_upload(call)
-        there = {part.name: part async for part in client.listdir(upload.path)}
+        stored = {part.name: part async for part in client.listdir(upload.path)}
     except (S3Error, NoSuchPath) as error:
-        if done := await _done_before(call, upload_id):
+        if done := await _already_completed(call, upload_id):
             return _result(call, done)
         if isinstance(error, S3Error):
             raise
         raise no_upload(upload_id) from None
-    parts = [await _chosen(client, one, there.get(f"{one.number:05d}")) for one in wanted]
-    if any(size_of(part) < LEAST_PART_BYTES for part in parts[:-1]):
-        raise S3Error("EntityTooSmall", f"all parts but the last have {LEAST_PART_BYTES} bytes")
+    parts = [await _checked_part(client, one, stored.get(f"{one.number:05d}")) for one in wanted]
+    if any(size_of(part) < MIN_PART_BYTES for part in parts[:-1]):
+        raise S3Error(
+            "EntityTooSmall", f"every part but the last must have at least {MIN_PART_BYTES} bytes"
+        )
     metadata = {name: text for name, text in upload.metadata.items() if name not in _OF_UPLOAD}
     digests = b"".join(map(_md5_of, parts))
     sums = Sums(
@@ -111,23 +120,23 @@ async def _complete(call: Call, wanted: Sequence[Wanted], checksums: Mapping[str
     overwrite, if_version = await may_replace(call)
 
     async def make(completes: str | None) -> Stat:
-        said = Said(overwrite, if_version, upload.content_type, metadata, completes)
-        return await _make(client, parts, call.path, said)
+        requested = ObjectOptions(overwrite, if_version, upload.content_type, metadata, completes)
+        return await _make(client, parts, call.path, requested)
 
     try:
         stat = await finish_upload(client, upload.path, make)
     except (AlreadyExists, NoSuchPath, VersionConflict):
-        done = await _done_before(call, upload_id)
+        done = await _already_completed(call, upload_id)
         if done is None:
-            await find_upload(call)  # it may have been aborted meanwhile
+            await find_upload(call)  # raises if the upload was aborted meanwhile
             raise
         stat = done
     await tidy_if_allowed(client, parent_of(upload.path))
     return _result(call, stat)
 
 
-class Said(NamedTuple):
-    """What the object is to be, besides its bytes, and what it may replace."""
+class ObjectOptions(NamedTuple):
+    """The attributes of the new object, and the conditions for replacing an existing one."""
 
     overwrite: bool
     if_target_version: int | None
@@ -136,19 +145,23 @@ class Said(NamedTuple):
     completes: str | None
 
 
-async def _make(client: GridClient, parts: Sequence[Stat], path: str, said: Said) -> Stat:
-    """The object of these parts, by moving as little as there has to be."""
+async def _make(
+    client: GridClient, parts: Sequence[Stat], path: str, requested: ObjectOptions
+) -> Stat:
+    """Create the object from its parts, copying as little data as possible."""
     source = whole_source(parts)
     if source is not None and (await client.stat(source)).size == sum(map(size_of, parts)):
-        return await in_folder(client, path, partial(client.copy, source, path, **said._asdict()))
+        return await in_folder(
+            client, path, partial(client.copy, source, path, **requested._asdict())
+        )
     chunk_bytes = even_chunk_bytes(size_of(parts[0]))
-    # Known already: thousands of parts are not looked up one by one again.
-    files = [await with_bytes(client, part, chunk_bytes) for part in parts]
-    return await in_folder(client, path, partial(client.join, files, path, **said._asdict()))
+    # Pass the stats, so that thousands of parts are not looked up again.
+    files = [await materialize(client, part, chunk_bytes) for part in parts]
+    return await in_folder(client, path, partial(client.join, files, path, **requested._asdict()))
 
 
-async def _done_before(call: Call, upload_id: str) -> Stat | None:
-    """What this upload has become, where its answer was lost and it is asked for again."""
+async def _already_completed(call: S3Call, upload_id: str) -> Stat | None:
+    """Return the object if this upload was already completed, which makes a retry idempotent."""
     try:
         stat = await call.client.stat(call.path)
     except (NoSuchPath, NotAFolder):
@@ -156,7 +169,7 @@ async def _done_before(call: Call, upload_id: str) -> Stat | None:
     return stat if Sums.of(stat).upload == upload_id else None
 
 
-def _result(call: Call, stat: Stat) -> Value:
+def _result(call: S3Call, stat: Stat) -> Value:
     checksum = Sums.of(stat).checksum
     return {
         "Location": call.path,
@@ -168,13 +181,16 @@ def _result(call: Call, stat: Stat) -> Value:
     }
 
 
-async def _chosen(client: GridClient, wanted: Wanted, part: Stat | None) -> Stat:
-    """:raises S3Error: if the part is missing, or has another ETag or checksum."""
+async def _checked_part(client: GridClient, wanted: RequestedPart, part: Stat | None) -> Stat:
+    """Return the stored part after checking it against the request.
+
+    :raises S3Error: if the part is missing, or has a different ETag or checksum.
+    """
     if part is None or wanted.etag not in ("", etag_of(part)):
-        raise S3Error("InvalidPart", f"part {wanted.number} does not exist or has another ETag")
+        raise S3Error("InvalidPart", f"part {wanted.number} does not exist or has a different ETag")
     for name, value in wanted.checksums.items():
         if await _part_checksum(client, part, name) != value:
-            raise S3Error("InvalidPart", f"part {wanted.number} has another {name.upper()}")
+            raise S3Error("InvalidPart", f"part {wanted.number} has a different {name.upper()}")
     return part
 
 
@@ -183,27 +199,29 @@ async def _part_checksum(client: GridClient, part: Stat, name: str) -> str:
     known = known_checksum(part)
     if known is not None and known[0] == name:
         return known[1]
-    if borrowed := Borrowed.of(part):
+    if borrowed := CopiedRange.of(part):
         return (await checksum_of(client, await client.stat(borrowed.path), name, borrowed.span))[1]
     return (await checksum_of(client, part, name))[1]
 
 
 def _md5_of(part: Stat) -> bytes:
-    """Its ETag, as clients put it into that of the object. That of a copied part may be no MD5."""
+    """Return a part's contribution to the multipart ETag. A copied part's ETag may not be an
+    MD5.
+    """
     etag = etag_of(part)
     if re.fullmatch("[0-9a-f]{32}", etag):
         return bytes.fromhex(etag)
     return md5(etag.encode(), usedforsecurity=False).digest()
 
 
-def _check_size(call: Call, size: int) -> None:
-    said = call.request.headers.get("x-amz-mp-object-size")
-    if said is not None and said != str(size):
-        raise S3Error("InvalidRequest", f"the parts have {size} bytes together, not {said[:20]}")
+def _check_size(call: S3Call, size: int) -> None:
+    requested = call.request.headers.get("x-amz-mp-object-size")
+    if requested is not None and requested != str(size):
+        raise S3Error("InvalidRequest", f"the parts total {size} bytes, not {requested[:20]}")
 
 
 async def _checksum(
-    call: Call, upload: Stat, parts: Sequence[Stat], expected: Mapping[str, str]
+    call: S3Call, upload: Stat, parts: Sequence[Stat], expected: Mapping[str, str]
 ) -> tuple[str, str] | None:
     """Combine the checksums of the parts into the checksum of the object.
 

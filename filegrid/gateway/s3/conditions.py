@@ -1,4 +1,4 @@
-"""Requests that hold only for one version of an object, or for a part of it, in S3's words."""
+"""Evaluate S3 preconditions and byte ranges, and report failures as S3 errors."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from email.utils import parsedate_to_datetime
 from typing import NamedTuple
 
 from filegrid.client import Stat
-from filegrid.gateway.conditions import Span, failed, wanted_span
+from filegrid.gateway.conditions import Span, precondition_status, requested_span
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import etag_of
 from filegrid.http.messages import Headers, HttpError
 
 
-class Expected(NamedTuple):
+class DeleteConditions(NamedTuple):
     """The conditions of a deletion, as the client wrote them. None means no condition.
 
     :ivar etags: a list as in `If-Match`.
@@ -29,7 +29,10 @@ class Expected(NamedTuple):
         return any(one is not None for one in self)
 
     def check(self, stat: Stat) -> None:
-        """:raises S3Error: if a condition is malformed or does not hold."""
+        """Check the conditions against an object.
+
+        :raises S3Error: if a condition is malformed or does not hold.
+        """
         if self.size is not None and not re.fullmatch("[0-9]{1,19}", self.size):
             raise S3Error("InvalidArgument", f"{self.size[:60]!r} is not a size in bytes")
         if (
@@ -56,38 +59,46 @@ def parse_seconds(text: str) -> int:
 
 
 def check_read(headers: Headers, stat: Stat) -> None:
-    """:raises S3Error: PreconditionFailed or NotModified, where a condition says so."""
-    status = failed(headers, _tag(stat), stat.mtime, reads=True)
+    """Check the preconditions of a read.
+
+    :raises S3Error: PreconditionFailed or NotModified if one fails.
+    """
+    status = precondition_status(headers, _tag(stat), stat.mtime, reads=True)
     if status == 304:
-        raise S3Error("NotModified", "it is as you know it", headers={"ETag": _tag(stat)})
+        raise S3Error(
+            "NotModified", "the object has not been modified", headers={"ETag": _tag(stat)}
+        )
     if status is not None:
         raise precondition_failed()
 
 
 def check_source(headers: Headers, stat: Stat) -> None:
-    """The same of what is copied, where the names of the headers are longer."""
+    """Check the ``x-amz-copy-source-if-*`` preconditions against the source of a copy."""
     prefix = "x-amz-copy-source-"
     own = [(name.removeprefix(prefix), text) for name, text in headers if name.startswith(prefix)]
-    if failed(Headers(own), _tag(stat), stat.mtime, reads=True) is not None:
+    if precondition_status(Headers(own), _tag(stat), stat.mtime, reads=True) is not None:
         raise precondition_failed()
 
 
 def has_tag(stat: Stat, tags: str) -> bool:
-    """Whether a list as in `If-Match` names this version."""
-    return failed(Headers([("if-match", tags)]), _tag(stat), stat.mtime, reads=False) is None
+    """Return whether a list of ETags, as in `If-Match`, matches the object."""
+    return (
+        precondition_status(Headers([("if-match", tags)]), _tag(stat), stat.mtime, reads=False)
+        is None
+    )
 
 
 def precondition_failed() -> S3Error:
-    return S3Error("PreconditionFailed", "a condition of the request does not hold")
+    return S3Error("PreconditionFailed", "a precondition of the request failed")
 
 
 def read_span(headers: Headers, stat: Stat) -> Span | None:
-    """Which part is asked for; None for all.
+    """Return the requested byte range, or None for the whole object.
 
-    :raises S3Error: where nothing of it is there.
+    :raises S3Error: if the range lies outside the object.
     """
     try:
-        return wanted_span(headers, stat.size, _tag(stat), stat.mtime)
+        return requested_span(headers, stat.size, _tag(stat), stat.mtime)
     except HttpError as error:
         raise S3Error(
             "InvalidRange",

@@ -1,9 +1,9 @@
-"""Parts that are ranges of an object in the grid.
+"""UploadPartCopy: parts that refer to a byte range of an existing object.
 
-Clients copy large objects in ranges, all at once. So the first range of a source makes one copy of
-it in the upload's folder, which shares its chunks, and each part only says which bytes of that it
-is. An upload that is all of one source becomes a copy, and no byte moves; otherwise the ranges are
-read and written anew when it is completed.
+Clients copy a large object as many concurrent ranges. The first range creates a snapshot of the
+source in the upload's folder, which shares the source's chunks, and each part only records its
+range. If the parts cover exactly one source, completing the upload moves no data. Otherwise the
+ranges are read and written again on completion.
 """
 
 from __future__ import annotations
@@ -21,20 +21,22 @@ from filegrid.gateway.s3.object_store import parent_of
 from filegrid.gateway.s3.properties import OURS, Sums
 
 RANGE = f"{OURS}range"
-"""In the metadata of such a part, whose file is empty: the name of the copy, first byte and end."""
+"""The metadata key of a copied part, whose file is empty. It holds the snapshot's name and the
+range.
+"""
 
 _RANGE = re.compile(r"(from-[0-9]+) ([0-9]+) ([0-9]+)")
 
 
-class Borrowed(NamedTuple):
-    """Bytes of the file `path`, which stays what it is."""
+class CopiedRange(NamedTuple):
+    """A byte range of the immutable snapshot at `path`."""
 
     path: str
     span: Span
 
     @classmethod
-    def of(cls, part: Stat) -> Borrowed | None:
-        """None of a part that has its bytes itself."""
+    def of(cls, part: Stat) -> CopiedRange | None:
+        """Return the range that a part refers to, or None if the part holds its own data."""
         found = _RANGE.fullmatch(part.metadata.get(RANGE, ""))
         if found is None:
             return None
@@ -43,36 +45,38 @@ class Borrowed(NamedTuple):
 
 
 def size_of(part: Stat) -> int:
-    borrowed = Borrowed.of(part)
-    return part.size if borrowed is None else borrowed.span.end - borrowed.span.start
+    copied = CopiedRange.of(part)
+    return part.size if copied is None else copied.span.end - copied.span.start
 
 
-async def borrow(
+async def copy_range(
     client: GridClient, source: Stat, span: Span, path: str, checksum: tuple[str, str] | None
 ) -> Stat:
-    """Make `path` the part that is this range of a file.
+    """Create a part at `path` that refers to a range of `source`.
 
     :param checksum: the algorithm and value for the range, if the upload has an algorithm.
-    :raises NoSuchPath: where the folder of the upload is gone.
+    :raises NoSuchPath: if the upload's folder no longer exists.
     """
     name = f"from-{source.version}"
-    kept = f"{parent_of(path)}/{name}"
+    snapshot = f"{parent_of(path)}/{name}"
     try:
-        await client.stat(kept)
+        await client.stat(snapshot)
     except NoSuchPath:
-        with suppress(AlreadyExists):  # other ranges of it come at the same time
-            await client.copy(source.path, kept, if_version=source.version)
-    said = f"{name} {span.start} {span.end}"
-    stands_for = md5(f"{source.content_id.hex()} {said}".encode(), usedforsecurity=False)
+        with suppress(AlreadyExists):  # a concurrent part may create the snapshot first
+            await client.copy(source.path, snapshot, if_version=source.version)
+    reference = f"{name} {span.start} {span.end}"
+    stands_for = md5(f"{source.content_id.hex()} {reference}".encode(), usedforsecurity=False)
     sums = Sums(size=0, etag=stands_for.hexdigest(), checksum=checksum)
-    metadata = {RANGE: said, **sums.to_metadata()}
+    metadata = {RANGE: reference, **sums.to_metadata()}
     return await client.write_bytes(path, b"", overwrite=True, metadata=metadata)
 
 
 def whole_source(parts: Sequence[Stat]) -> str | None:
-    """The path of the one file of which the parts are all ranges in turn, from its first byte on;
-    whether they are all of it, its size says. None where there is no such file."""
-    found = [Borrowed.of(part) for part in parts]
+    """Return the path of the one snapshot that the parts cover contiguously from byte 0, or None.
+
+    The caller must compare sizes to learn whether the parts cover the whole snapshot.
+    """
+    found = [CopiedRange.of(part) for part in parts]
     end, paths = 0, set()
     for one in found:
         if one is None or one.span.start != end:
@@ -82,14 +86,14 @@ def whole_source(parts: Sequence[Stat]) -> str | None:
     return paths.pop() if len(paths) == 1 else None
 
 
-async def with_bytes(client: GridClient, part: Stat, chunk_bytes: int | None) -> Stat:
-    """The file that holds what the part is: its own, or one made now."""
-    borrowed = Borrowed.of(part)
-    if borrowed is None:
+async def materialize(client: GridClient, part: Stat, chunk_bytes: int | None) -> Stat:
+    """Return a file with the part's data, copying the range if the part only refers to one."""
+    copied = CopiedRange.of(part)
+    if copied is None:
         return part
     path = f"{parent_of(part.path)}/read-{part.name}"
-    span = borrowed.span
-    reader = (await client.open_read(borrowed.path)).reader(span.start, span.end - span.start)
+    span = copied.span
+    reader = (await client.open_read(copied.path)).reader(span.start, span.end - span.start)
     writer = await client.open_write(path, overwrite=True, chunk_bytes=chunk_bytes)
     try:
         while piece := await reader.next():

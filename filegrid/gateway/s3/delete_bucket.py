@@ -6,14 +6,14 @@ from contextlib import suppress
 from functools import partial
 
 from filegrid.errors import FolderNotEmpty, NoSuchPath
-from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.listings import read_page
 from filegrid.gateway.s3.upload_folders import is_hidden, uploads_around
 from filegrid.http.messages import Answer
 
 
-async def delete_bucket(call: Call) -> Answer:
+async def delete_bucket(call: S3Call) -> Answer:
     """Where no key is in it. Uploads that were never completed go with it, and so do folders that
     are no keys, however many: whoever removed all keys does not see them."""
     if (await read_page(call, "", 1)).count:
@@ -29,7 +29,7 @@ async def delete_bucket(call: Call) -> Answer:
     return Answer(status=204)
 
 
-async def _give_up_uploads(call: Call) -> None:
+async def _give_up_uploads(call: S3Call) -> None:
     """They lie in any folder of the bucket, as the rights of whoever began them were."""
     after: str | None = ""
     while after is not None:

@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from filegrid.errors import NoSuchPath, NotPermitted
-from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.target import bucket_path
 
 
-async def reject_bucket_in_host(call: Call, hosts: Collection[str]) -> None:
+async def reject_bucket_in_host(call: S3Call, hosts: Collection[str]) -> None:
     """Reject a request whose host name is an existing bucket followed by a name of the gateway.
 
     Any other subdomain may be the name of a reverse proxy, and is served.
@@ -35,7 +35,7 @@ async def reject_bucket_in_host(call: Call, hosts: Collection[str]) -> None:
             )
 
 
-async def _is_bucket(call: Call, name: str) -> bool:
+async def _is_bucket(call: S3Call, name: str) -> bool:
     try:
         return (await call.client.stat(bucket_path(name))).is_folder
     except (NoSuchPath, NotPermitted, S3Error):

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from filegrid.client import Stat
-from filegrid.gateway.s3.buckets import OWNER, need_bucket
-from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.s3.buckets import OWNER, require_bucket
+from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import FOLDER, Sums, etag_of
 from filegrid.gateway.s3.target import encoded
@@ -33,12 +33,12 @@ class Page:
         return len(self.keys) + len(self.groups)
 
 
-async def read_page(call: Call, after: str, most: int) -> Page:
+async def read_page(call: S3Call, after: str, most: int) -> Page:
     """:param after: a path, or empty."""
     bucket, target = call.bucket, call.target
     page = Page()
     if not most:
-        await need_bucket(call)
+        await require_bucket(call)
         return page
     while True:
         found = await call.client.list_keys(
@@ -59,7 +59,7 @@ async def read_page(call: Call, after: str, most: int) -> Page:
             page.after = after
             break
     if not page.count:
-        await need_bucket(call)
+        await require_bucket(call)
     return page
 
 
@@ -73,7 +73,7 @@ class Names:
     :param call: with `encoding-type=url` they may hold what XML cannot.
     """
 
-    def __init__(self, call: Call) -> None:
+    def __init__(self, call: S3Call) -> None:
         self._skip = len(call.bucket) + 1
         kind = call.target.get("encoding-type")
         if kind not in ("", "url"):
@@ -90,7 +90,7 @@ class Names:
         return self.path(f"{stat.path}/" if stat.is_folder else stat.path)
 
 
-def _common(call: Call, page: Page, names: Names, most: int) -> dict[str, Any]:
+def _common(call: S3Call, page: Page, names: Names, most: int) -> dict[str, Any]:
     target = call.target
     return {
         "Name": target.bucket,
@@ -116,7 +116,7 @@ def _describe(stat: Stat, names: Names, *, with_owner: bool) -> dict[str, Any]:
     }
 
 
-async def list_objects(call: Call) -> Answer:
+async def list_objects(call: S3Call) -> Answer:
     """The old way, which goes on behind a key."""
     names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("marker")
@@ -132,7 +132,7 @@ async def list_objects(call: Call) -> Answer:
     )
 
 
-async def list_objects_v2(call: Call) -> Answer:
+async def list_objects_v2(call: S3Call) -> Answer:
     """The usual way, which goes on with what the page before said."""
     names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     token, start = call.target.get("continuation-token"), call.target.get("start-after")
@@ -153,7 +153,7 @@ async def list_objects_v2(call: Call) -> Answer:
     )
 
 
-async def list_versions(call: Call) -> Answer:
+async def list_versions(call: S3Call) -> Answer:
     """Each key has one, whose number is `null`, as in a bucket that never had others."""
     names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("key-marker")

@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from filegrid.errors import GridError
-from filegrid.gateway.s3.call import Call, xml
+from filegrid.gateway.s3.call import S3Call, xml
 from filegrid.gateway.s3.errors import S3Error, of_grid
 from filegrid.gateway.s3.xml_documents import DECLARATION, Value, document, error_document
 from filegrid.http.messages import Answer
@@ -23,7 +23,7 @@ PATIENCE_SECONDS = 10.0
 
 
 async def answer_when_done(
-    call: Call, root: str, work: Coroutine[Deferred[Any], Any, Value]
+    call: S3Call, root: str, work: Coroutine[Deferred[Any], Any, Value]
 ) -> Answer:
     """Answer with the document that `work` returns, keeping the connection alive until then.
 

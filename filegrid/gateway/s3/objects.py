@@ -15,12 +15,12 @@ from filegrid.errors import (
     NotAFolder,
     VersionConflict,
 )
-from filegrid.gateway.files import SHOWN, read_as
-from filegrid.gateway.s3.buckets import need_bucket
-from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.files import INLINE_TYPES, follow_link
+from filegrid.gateway.s3.buckets import require_bucket
+from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.checksums import PREFIX, elements, requested_algorithm, type_of
 from filegrid.gateway.s3.conditions import (
-    Expected,
+    DeleteConditions,
     check_read,
     check_source,
     has_tag,
@@ -56,11 +56,11 @@ _MISSING = (NoSuchPath, NotAFolder)
 """Nothing has a key; below a file nothing can be."""
 
 
-def no_key(call: Call) -> S3Error:
+def no_key(call: S3Call) -> S3Error:
     return S3Error("NoSuchKey", "nothing has this key", {"Key": call.target.key})
 
 
-async def get_object(call: Call) -> Answer:
+async def get_object(call: S3Call) -> Answer:
     """GET and HEAD: of one version, however long it takes."""
     content, stat = await _open(call, with_content=call.request.method == "GET")
     headers = call.request.headers
@@ -71,7 +71,7 @@ async def get_object(call: Call) -> Answer:
     for name in OVERRIDES:
         if value := call.target.get(f"response-{name}"):
             fields[name.title()] = as_header(value)
-    if not SHOWN.fullmatch(fields["Content-Type"]):
+    if not INLINE_TYPES.fullmatch(fields["Content-Type"]):
         # In a browser a stored page would act as this gateway's own, with the session of whoever
         # opens a link to it.
         fields["Content-Security-Policy"] = "sandbox"
@@ -86,13 +86,13 @@ async def get_object(call: Call) -> Answer:
     )
 
 
-async def get_tagging(call: Call) -> Answer:
+async def get_tagging(call: S3Call) -> Answer:
     """Return an empty tag set. The AWS CLI reads the tags of a source before a multipart copy."""
     await _open(call, with_content=False)
     return xml("Tagging", {"TagSet": {}})
 
 
-async def _open(call: Call, *, with_content: bool) -> tuple[Content | None, Stat]:
+async def _open(call: S3Call, *, with_content: bool) -> tuple[Content | None, Stat]:
     """What the key names; its contents only where they are wanted.
 
     :raises S3Error: where it is a folder, and this is not its key.
@@ -113,10 +113,10 @@ async def _open(call: Call, *, with_content: bool) -> tuple[Content | None, Stat
 
 async def _look(client: GridClient, path: str) -> Stat:
     """What is there, or where a link leads."""
-    return await read_as(client, await client.stat(path))
+    return await follow_link(client, await client.stat(path))
 
 
-async def put_object(call: Call) -> Answer:
+async def put_object(call: S3Call) -> Answer:
     said = said_in(call.request.headers)
     call.incoming.keep_checksum(requested_algorithm(call.request.headers))
     overwrite, if_version = await may_replace(call)
@@ -133,7 +133,7 @@ async def put_object(call: Call) -> Answer:
     return Answer(headers=headers)
 
 
-async def may_replace(call: Call) -> tuple[bool, int | None]:
+async def may_replace(call: S3Call) -> tuple[bool, int | None]:
     """What the conditions of a write let it replace: anything or not, or only one version.
 
     :raises S3Error: where they do not hold now.
@@ -151,12 +151,12 @@ async def may_replace(call: Call) -> tuple[bool, int | None]:
     stat = await call.client.stat(call.path)
     if not is_key(stat, call.target.key):
         raise no_key(call)
-    if not has_tag(await read_as(call.client, stat), wanted):
+    if not has_tag(await follow_link(call.client, stat), wanted):
         raise precondition_failed()
     return True, stat.version
 
 
-async def find_source(call: Call) -> Stat:
+async def find_source(call: S3Call) -> Stat:
     """The file that `x-amz-copy-source` names.
 
     :raises S3Error: where there is none, or a condition on it does not hold.
@@ -173,7 +173,7 @@ async def find_source(call: Call) -> Stat:
     try:
         stat = await _look(call.client, key_path(source.bucket, source.key))
     except (*_MISSING, IsAFolder):
-        await need_bucket(replace(call, target=source))
+        await require_bucket(replace(call, target=source))
         raise missing from None
     if not is_key(stat, source.key):
         raise missing
@@ -181,7 +181,7 @@ async def find_source(call: Call) -> Stat:
     return stat
 
 
-async def copy_object(call: Call) -> Answer:
+async def copy_object(call: S3Call) -> Answer:
     """Copy an object by sharing its chunks. Only a new checksum needs the data to be read."""
     headers = call.request.headers
     directive = headers.get("x-amz-metadata-directive") or "COPY"
@@ -234,21 +234,21 @@ def _copied(stat: Stat) -> Value:
     }
 
 
-async def delete_object(call: Call) -> Answer:
+async def delete_object(call: S3Call) -> Answer:
     """Delete an object. A missing key is no error, but a missing bucket is."""
     headers = call.request.headers
-    expected = Expected(
+    expected = DeleteConditions(
         etags=headers.get("if-match"),
         size=headers.get("x-amz-if-match-size"),
         modified=headers.get("x-amz-if-match-last-modified-time"),
     )
     if await _remove(call, call.target.key, expected) is None:
-        await need_bucket(call)
+        await require_bucket(call)
     await tidy_if_allowed(call.client, parent_of(call.path))
     return Answer(status=204)
 
 
-async def _remove(call: Call, key: str, expected: Expected) -> str | None:
+async def _remove(call: S3Call, key: str, expected: DeleteConditions) -> str | None:
     """Remove one key, and return its path, or None if it did not exist.
 
     :raises NoSuchPath: if the key does not exist and an ETag is expected.
@@ -259,7 +259,7 @@ async def _remove(call: Call, key: str, expected: Expected) -> str | None:
         if not is_key(stat, key):
             raise NoSuchPath("no object has this key", path)
         if expected.is_conditional:
-            expected.check(await read_as(call.client, stat))
+            expected.check(await follow_link(call.client, stat))
         if stat.is_folder:
             await drop_folder(call.client, stat)
         else:
@@ -274,7 +274,7 @@ async def _remove(call: Call, key: str, expected: Expected) -> str | None:
     return path
 
 
-async def delete_objects(call: Call) -> Answer:
+async def delete_objects(call: S3Call) -> Answer:
     data, _ = await call.incoming.read(MAX_BYTES)
     root = parse(data, "Delete")
     objects = root.findall("Object")
@@ -283,7 +283,7 @@ async def delete_objects(call: Call) -> Answer:
     for child in (child for element in objects for child in element):
         if child.tag not in ("Key", "VersionId", "ETag", "Size", "LastModifiedTime"):
             raise not_there(f"DeleteObjects with the element {child.tag[:60]}")
-    await need_bucket(call)
+    await require_bucket(call)
     outcomes: list[Mapping[str, Any]] = [{}] * len(objects)
     folders: set[str] = set()
 
@@ -292,7 +292,7 @@ async def delete_objects(call: Call) -> Answer:
         try:
             if text_of(element, "VersionId") not in ("", "null"):
                 raise not_there("a version by its number")
-            expected = Expected(
+            expected = DeleteConditions(
                 etags=text_of(element, "ETag") or None,
                 size=text_of(element, "Size") or None,
                 modified=text_of(element, "LastModifiedTime") or None,

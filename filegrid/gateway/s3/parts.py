@@ -6,10 +6,10 @@ from dataclasses import replace
 
 from filegrid.client import Attributes, Stat
 from filegrid.errors import NoSuchPath
-from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.checksums import PREFIX, elements, requested_algorithm
 from filegrid.gateway.s3.conditions import copy_span
-from filegrid.gateway.s3.copy_sources import borrow
+from filegrid.gateway.s3.copy_sources import copy_range
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.long_requests import answer_when_done
 from filegrid.gateway.s3.object_store import store
@@ -24,7 +24,7 @@ from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES
 MAX_PARTS = 10_000
 
 
-async def upload_part(call: Call) -> Answer:
+async def upload_part(call: S3Call) -> Answer:
     """:raises S3Error: where the upload is not there, even at the end of the bytes."""
     incoming, upload = call.incoming, await find_upload(call)
     incoming.keep_checksum(
@@ -47,7 +47,7 @@ async def upload_part(call: Call) -> Answer:
     return Answer(headers=headers)
 
 
-async def copy_part(call: Call) -> Answer:
+async def copy_part(call: S3Call) -> Answer:
     """Make a part of an existing object. Only the upload's checksum needs the data to be read."""
     client, upload = call.client, await find_upload(call)
     path, source = _part_path(call, upload), await find_source(call)
@@ -60,7 +60,7 @@ async def copy_part(call: Call) -> Answer:
         checksum = await checksum_of(client, source, algorithm, span) if algorithm else None
         try:
             if span is not None:
-                stat = await borrow(client, source, span, path, checksum)
+                stat = await copy_range(client, source, span, path, checksum)
             else:
                 sums = Sums.of(source)
                 stat = await client.copy(
@@ -79,7 +79,7 @@ async def copy_part(call: Call) -> Answer:
     return await answer_when_done(call, "CopyPartResult", copy())
 
 
-def _part_path(call: Call, upload: Stat) -> str:
+def _part_path(call: S3Call, upload: Stat) -> str:
     number = call.target.number("partNumber", 0, MAX_PARTS + 1)
     if not 1 <= number <= MAX_PARTS:
         raise S3Error("InvalidArgument", f"partNumber is 1 to {MAX_PARTS}")

@@ -8,7 +8,7 @@ from filegrid.client import GridClient
 from filegrid.errors import GridError, NoSuchPath, one_line
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.s3 import buckets
-from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error, of_grid
 from filegrid.gateway.s3.hosts import reject_bucket_in_host
 from filegrid.gateway.s3.operations import find_operation
@@ -61,10 +61,10 @@ class S3:
         try:
             return await operation.handler(call)
         except NoSuchPath as error:
-            await buckets.need_bucket(call)
+            await buckets.require_bucket(call)
             raise S3Error("NoSuchKey", one_line(error), {"Key": call.target.key}) from error
 
-    async def _identify(self, request: Request, target: Target) -> Call:
+    async def _identify(self, request: Request, target: Target) -> S3Call:
         """:raises S3Error: where the request does not prove whose it is."""
         claim = read_claim(request, target, self._runtime.wall_seconds())
         if claim is None:
@@ -77,7 +77,7 @@ class S3:
             raise S3Error("InvalidAccessKeyId", one_line(error), details) from None
         request, target = with_query_headers(request, target)
         payload = request.headers.get("x-amz-content-sha256") or claim.payload
-        return Call(
+        return S3Call(
             request=request,
             target=target,
             region=claim.region,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from filegrid.client import GridClient, Stat
 from filegrid.gateway.conditions import Span
-from filegrid.gateway.s3.checksums import FULL_OBJECT, begin, encoded, type_of
+from filegrid.gateway.s3.checksums import FULL_OBJECT, encoded, new_hasher, type_of
 from filegrid.gateway.s3.properties import Sums
 
 
@@ -25,7 +25,7 @@ async def checksum_of(
     known = known_checksum(stat)
     if known is not None and known[0] == name and end - start == stat.size:
         return known
-    running = begin(name)
+    running = new_hasher(name)
     reader = client.open_version(stat).reader(start, end - start)
     try:
         while piece := await reader.next():

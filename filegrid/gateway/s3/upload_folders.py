@@ -14,8 +14,8 @@ from contextlib import suppress
 
 from filegrid.client import Stat
 from filegrid.errors import NoSuchPath, NotAFolder
-from filegrid.gateway.s3.buckets import need_bucket
-from filegrid.gateway.s3.call import Call
+from filegrid.gateway.s3.buckets import require_bucket
+from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import OURS
 from filegrid.model import UPLOADS
@@ -44,7 +44,7 @@ def uploads_around(path: str) -> str:
     return path[: path.index(_HIDDEN) + len(_HIDDEN) - 1]
 
 
-async def find_upload(call: Call) -> Stat:
+async def find_upload(call: S3Call) -> Stat:
     """Return the folder of the upload that the request names.
 
     :raises S3Error: NoSuchUpload if it does not exist or was created for another key.
@@ -56,7 +56,7 @@ async def find_upload(call: Call) -> Stat:
             upload = await call.client.stat(f"{at_depth(call.path, int(found[1]))}/{upload_id}")
             if upload.metadata.get(KEY) == call.target.key:
                 return upload
-    await need_bucket(call)
+    await require_bucket(call)
     raise no_upload(upload_id)
 
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 
 from filegrid.client import Stat
 from filegrid.errors import NoSuchPath, NotPermitted
-from filegrid.gateway.s3.buckets import OWNER, need_bucket
-from filegrid.gateway.s3.call import Call, iso, xml
+from filegrid.gateway.s3.buckets import OWNER, require_bucket
+from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.checksums import PREFIX, elements, multipart_type, requested_algorithm
 from filegrid.gateway.s3.conditions import parse_seconds, precondition_failed
 from filegrid.gateway.s3.copy_sources import size_of
@@ -32,7 +32,7 @@ from filegrid.http.messages import Answer
 MAX_LISTED = 1000
 
 
-async def create_upload(call: Call) -> Answer:
+async def create_upload(call: S3Call) -> Answer:
     said = said_in(call.request.headers)
     if call.target.key.endswith("/"):
         raise S3Error("InvalidArgument", "a key that ends with a slash is a folder")
@@ -45,7 +45,7 @@ async def create_upload(call: Call) -> Answer:
         said.metadata[ALGORITHM] = algorithm
         headers = [(f"{PREFIX}algorithm", algorithm.upper()), (f"{PREFIX}type", kind)]
     said.metadata[TYPE] = kind
-    await need_bucket(call)
+    await require_bucket(call)
     target, client = call.target, call.client
     tag = f"{client.runtime.random.getrandbits(64):016x}"
     folder = await begin_upload(client, call.path, tag, lambda path: make_one(client, path, said))
@@ -56,7 +56,7 @@ async def create_upload(call: Call) -> Answer:
     return replace(answer, headers=[*answer.headers, *headers])
 
 
-async def abort_upload(call: Call) -> Answer:
+async def abort_upload(call: S3Call) -> Answer:
     upload = await find_upload(call)
     initiated = call.request.headers.get("x-amz-if-match-initiated-time")
     if initiated is not None and parse_seconds(initiated) != int(upload.mtime):
@@ -69,7 +69,7 @@ async def abort_upload(call: Call) -> Answer:
     return Answer(status=204)
 
 
-async def list_parts(call: Call) -> Answer:
+async def list_parts(call: S3Call) -> Answer:
     target, upload = call.target, await find_upload(call)
     most = target.number("max-parts", MAX_LISTED, MAX_LISTED)
     marker = target.number("part-number-marker", 0, MAX_PARTS)
@@ -118,10 +118,10 @@ def _describe(part: Stat) -> dict[str, str | int]:
     }
 
 
-async def list_uploads(call: Call) -> Answer:
+async def list_uploads(call: S3Call) -> Answer:
     """Those of the bucket, and of the folders that the prefix names: see
     :mod:`filegrid.gateway.s3.upload_folders`."""
-    await need_bucket(call)
+    await require_bucket(call)
     target, names = call.target, Names(call)
     prefix, delimiter = target.get("prefix"), target.get("delimiter")
     marker = (target.get("key-marker"), target.get("upload-id-marker"))

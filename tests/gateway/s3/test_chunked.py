@@ -152,4 +152,4 @@ class Sums(SynchronousTestCase):
             ("é", "InvalidDigest"),
         ]:
             self.assertEqual(self.assertRaises(S3Error, sums.check, "crc32", text).code, code)
-        self.assertEqual(self.assertRaises(S3Error, checksums.begin, "xxhash3").status, 501)
+        self.assertEqual(self.assertRaises(S3Error, checksums.new_hasher, "xxhash3").status, 501)

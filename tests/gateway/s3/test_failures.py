@@ -30,7 +30,7 @@ class LeaderDies(S3Case):
     def test_each_phase(self) -> None:
         """An upload in parts goes on by itself, whichever of its requests the leader's death
         meets, and however far that one is."""
-        self.patch(complete_upload, "LEAST_PART_BYTES", CHUNK)
+        self.patch(complete_upload, "MIN_PART_BYTES", CHUNK)
         data = content(5 * CHUNK)
         begun = self.suffer(self.sign("POST", "/photos/k", [("uploads", "")]), 0.0)
         upload = ("uploadId", begun.text("UploadId"))

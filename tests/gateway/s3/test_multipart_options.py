@@ -23,7 +23,7 @@ def composite_sha256(*parts):
 class Multipart(SdkCase):
     def setUp(self):
         super().setUp()
-        self.patch(complete_upload, "LEAST_PART_BYTES", 1)
+        self.patch(complete_upload, "MIN_PART_BYTES", 1)
         self.store("source", b"0123456789")
 
     def create(self, **options):

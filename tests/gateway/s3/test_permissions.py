@@ -31,7 +31,7 @@ class Rights(S3Case):
     def test_one_folder(self) -> None:
         """Who has a folder of a bucket can do everything there, uploads in parts as well, and
         neither touch nor see what is beside it."""
-        self.patch(complete_upload, "LEAST_PART_BYTES", 1)
+        self.patch(complete_upload, "MIN_PART_BYTES", 1)
         self.store("bob/secret")
         self.store("ada/own")
         self.grant("change", "/photos/ada")
@@ -49,7 +49,7 @@ class Rights(S3Case):
 
     def test_add_only(self) -> None:
         """A key for backups makes new objects, in parts too, and harms none."""
-        self.patch(complete_upload, "LEAST_PART_BYTES", 1)
+        self.patch(complete_upload, "MIN_PART_BYTES", 1)
         self.store("old")
         self.grant("add", "/photos")
         self.store("new")

@@ -22,7 +22,7 @@ class Uploads(S3Case):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(complete_upload, "LEAST_PART_BYTES", PART)  # so that the tests are short
+        self.patch(complete_upload, "MIN_PART_BYTES", PART)  # so that the tests are short
 
     def begin_upload(self, key: str, **headers: str) -> str:
         got = self.ask("POST", f"/photos/{key}", [("uploads", "")], headers)

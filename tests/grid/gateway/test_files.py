@@ -21,8 +21,8 @@ from filegrid.client.grid import GridClient
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import Busy, GridError, NoSuchPath
 from filegrid.gateway import service
-from filegrid.gateway.callers import PROOF_SECONDS
-from filegrid.gateway.files import Files
+from filegrid.gateway.callers import KEY_CACHE_SECONDS
+from filegrid.gateway.files import FilesApi
 from filegrid.gateway.service import Gateway
 from filegrid.gateway.status_request import FRESH_SECONDS
 from filegrid.http.connection import Connection
@@ -71,7 +71,7 @@ class FilesCase(GridCase):
     def setUp(self) -> None:
         super().setUp()
         self.grid.advance(2)  # the heads agree on what they know
-        self.files = Files(self.client_for)
+        self.files = FilesApi(self.client_for)
 
     async def client_for(self, request: Request) -> GridClient:
         return self.client
@@ -482,7 +482,7 @@ class Served(GridCase):
         self.ask("PUT /files/a", b"hello")
         self.run_(self.operator.accounts.remove_key("ada"))
         self.assertNotIn(b"hello", self.ask("GET /files/a"))
-        self.grid.advance(PROOF_SECONDS + 1)
+        self.grid.advance(KEY_CACHE_SECONDS + 1)
         self.assertIn(b" 401 ", self.ask("GET /files/a"))
 
     def test_s3(self) -> None:

@@ -14,11 +14,11 @@ from filegrid.client import namespace
 from filegrid.client.grid import GridClient
 from filegrid.errors import GridError, NoSuchPath
 from filegrid.gateway import upload_expiry
-from filegrid.gateway.callers import PROOF_SECONDS, Callers
+from filegrid.gateway.callers import KEY_CACHE_SECONDS, Callers
 from filegrid.gateway.page import folders, sessions, uploads
 from filegrid.gateway.page.local import LocalPage
-from filegrid.gateway.page.local_user import Owner
-from filegrid.gateway.page.router import CHECK_SECONDS, Page
+from filegrid.gateway.page.local_user import LocalUser
+from filegrid.gateway.page.router import CHECK_SECONDS, PageRouter
 from filegrid.gateway.page.sessions import COOKIE
 from filegrid.gateway.status_request import Glance
 from filegrid.http.messages import Answer, BytesBody, Headers, HttpError, Request
@@ -40,14 +40,14 @@ class PageCase(GridCase):
         self.key = self.run_(self.operator.accounts.add_key("ada"))
         self.page = self.new_page("gateway-1")
 
-    def new_page(self, name: str) -> Page:
+    def new_page(self, name: str) -> PageRouter:
         """Of a gateway of its own."""
         client = self.new_client(name, role=Role.GATEWAY)
         callers = Callers(client)
         self.addCleanup(lambda: self.run_(client.close()))
         self.addCleanup(lambda: self.run_(callers.close()))
         glance = Glance(client)
-        page = Page(client, sessions.Sessions(client, callers), glance)
+        page = PageRouter(client, sessions.Sessions(client, callers), glance)
         self.addCleanup(lambda: self.run_(glance.stop()))
         self.addCleanup(lambda: self.run_(page.lookout.stop()))
         return page
@@ -58,7 +58,7 @@ class PageCase(GridCase):
         target: str,
         body: Any = None,
         headers: Fields = (),
-        page: Page | None = None,
+        page: PageRouter | None = None,
         holder: Identity | None = None,
     ) -> Answer:
         data = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body)
@@ -143,7 +143,7 @@ class Sessions(PageCase):
         self.assertEqual(self.ask("GET", "/page/list", headers=cookie).status, 401)
         cookie = self.log_in()
         self.run_(self.operator.accounts.remove_key("ada"))
-        self.grid.advance(PROOF_SECONDS + 1)
+        self.grid.advance(KEY_CACHE_SECONDS + 1)
         self.assertEqual(self.ask("GET", "/page/list", headers=cookie).status, 401)
 
     def test_certificate(self) -> None:
@@ -369,7 +369,7 @@ class Uploads(PageCase):
 
     def test_pieces(self) -> None:
         """A large file comes in pieces, and goes on where it was, at another gateway too."""
-        self.patch(uploads, "LEAST_PIECE_BYTES", 2 * CHUNK)
+        self.patch(uploads, "MIN_PIECE_BYTES", 2 * CHUNK)
         data, cookie = content(5 * CHUNK + 7), self.log_in()
         said = {"path": "/new/deep/large", "size": len(data), "changed": 5, "type": "text/x"}
         for number, page in enumerate((self.page, self.new_page("gateway-2"), self.page), 1):
@@ -428,7 +428,7 @@ class Uploads(PageCase):
 
             said = json.dumps({"path": f"/{name}", "size": 9, "changed": 5}).encode()
             request = Request(method="POST", target=b"/", headers=Headers(), body=BytesBody(said))
-            handler = uploads.Pieces(client_for).handlers["POST", "begin-upload"]
+            handler = uploads.UploadsApi(client_for).handlers["POST", "begin-upload"]
             answer = self.run_(handler(request))
             assert isinstance(answer.body, bytes)
             return str(json.loads(answer.body)["folder"])
@@ -554,8 +554,8 @@ class OnOneMachine(PageCase):
         """An operator makes keys and empties servers there; nobody else gets in."""
         self.put("/a", b"hello", replication=5)
         identity = Identity("simulated", Role.OPERATOR, "ops")
-        owner = Owner(self.operator, identity, "127.0.0.1:8000")
-        page = Page(self.operator, owner, Glance(self.operator))
+        owner = LocalUser(self.operator, identity, "127.0.0.1:8000")
+        page = PageRouter(self.operator, owner, Glance(self.operator))
         here = [("host", "127.0.0.1:8000")]
 
         def ask(what: str, body: Any, headers: Fields) -> Answer:
