@@ -1,4 +1,4 @@
-"""Whole folders, copied within the grid: many files at a time, each without moving a byte."""
+"""Copy a folder tree within the grid, many files at a time, by sharing their chunks."""
 
 from __future__ import annotations
 
@@ -26,13 +26,14 @@ async def copy_folder(
     attributes: Attributes | None = None,
     report: Report | None = None,
 ) -> None:
-    """Make `target` a folder that holds what `source` holds; links stay links.
+    """Copy the folder `source` to `target`. Symbolic links are copied as links.
 
-    :param overwrite: whether `target` may exist: what else is in it stays, and files in the way are
-        replaced.
-    :param replication: of every new file; None for the policy of its folder.
+    :param overwrite: whether `target` may exist. Files with the same path are replaced, and its
+        other entries are kept.
+    :param replication: the number of replicas of every new file; None follows its folder's policy.
     :param attributes: content type and metadata for every new file, instead of its source's.
-    :param report: told of what fails, and the others go on; without it the first error ends all.
+    :param report: receives each failure while the copy continues. If it is None, the first error is
+        raised.
     """
     report = report or Report(expected=_ignore, moved=_ignore, failed=_fail)
     source, target = normal(source), normal(target)
@@ -48,7 +49,7 @@ async def copy_folder(
         replication=replication,
         attributes=attributes,
     )
-    work = _Copying(client, len(source.rstrip("/")), template, report)
+    work = _TreeCopy(client, len(source.rstrip("/")), template, report)
     async with Window(FILES_IN_FLIGHT) as files:
         await visit_all([top], partial(work.visit, files))
 
@@ -76,10 +77,10 @@ def _fail(error: GridError) -> None:
     raise error
 
 
-class _Copying:
-    """One copy of a folder.
+class _TreeCopy:
+    """The state of one recursive copy.
 
-    :param skip: how many characters of a path are those of the source itself.
+    :param skip: the length of the source folder's path, which is stripped from each entry.
     :param template: the target folder's path, and the options for every file.
     """
 
@@ -100,7 +101,7 @@ class _Copying:
                     await files.add(one_file(partial(self._copy, entry), self._report))
         except Unavailable:
             raise
-        except GridError as error:  # it is removed meanwhile, or a file is in the way
+        except GridError as error:  # the folder was removed, or a file has its target path
             self._report.failed(error)
 
     async def _make(self, folder: Stat) -> None:

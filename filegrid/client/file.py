@@ -1,4 +1,4 @@
-"""Open files of the blocking face: the raw streams of Python's io."""
+"""The file objects of the blocking API, which are raw :mod:`io` streams."""
 
 from __future__ import annotations
 
@@ -23,18 +23,21 @@ from filegrid.model import BLOCK_BYTES
 
 _NEWLINE = ord("\n")
 
-AHEAD_BYTES = 2 * 1024 * 1024
-"""Fetched at once for a reader that goes forward in small steps."""
+READ_AHEAD_BYTES = 2 * 1024 * 1024
+"""The read-ahead size for small sequential reads."""
 
-GATHER_BYTES = 1024 * 1024
-"""Small writes are handed over together: each time costs a change of threads."""
+WRITE_BUFFER_BYTES = 1024 * 1024
+"""Small writes are buffered up to this size, because each send costs a thread switch."""
 
 
 class GridReader(io.RawIOBase):
-    """A file of the grid, open for reading: one version of it, whatever happens to its path (R19).
+    """A file that is open for reading; get one from :meth:`Grid.open`.
 
-    Every byte was verified. `read(n)` gives fewer than n bytes only at the end of the file. Lines
-    and small reads come out of a window that is kept in memory: buffering it again gains nothing.
+    The reader sees one version, even if the path is replaced or removed (R19), and verifies every
+    byte. `read(n)` returns fewer than n bytes only at the end of the file. Lines and small reads
+    are served from an internal buffer, so wrapping the reader in another buffer gains nothing.
+
+    :ivar stat: the :class:`Stat` of the version being read.
     """
 
     mode = "rb"
@@ -45,10 +48,10 @@ class GridReader(io.RawIOBase):
         self.stat = content.stat
         self._runner = runner
         self._content = content
-        self._window = io.BytesIO()  # where we are in it is where we are in the file
+        self._window = io.BytesIO()  # the buffer; its position determines the file position
         self._window_at = 0
         self._window_data = b""
-        self._next_at = -1  # where a reader who goes forward would read next
+        self._next_at = -1  # the offset at which a sequential reader would continue
 
     def readable(self) -> bool:
         return True
@@ -64,7 +67,7 @@ class GridReader(io.RawIOBase):
         if 0 <= at - self._window_at <= len(self._window_data):
             self._window.seek(at - self._window_at)
         else:
-            self._keep(at, b"")
+            self._set_window(at, b"")
         return at
 
     def readinto(self, buffer: Any) -> int:
@@ -95,8 +98,8 @@ class GridReader(io.RawIOBase):
 
     def __iter__(self) -> Iterator[bytes]:
         while True:
-            # At the speed of C. Whoever reads or seeks between two lines moves this loop as well:
-            # the window is one object for life.
+            # Iterate at C speed. The buffer is always the same object, so a read or seek between
+            # two lines also moves this loop.
             for line in self._window:
                 if line[-1] != _NEWLINE:
                     self._window.seek(-len(line), io.SEEK_CUR)
@@ -107,7 +110,7 @@ class GridReader(io.RawIOBase):
             yield line
 
     def peek(self, size: int = 0) -> bytes:
-        """What can be read without asking the grid; some of it, except at the end of the file."""
+        """Return the buffered bytes without advancing; empty only at the end of the file."""
         at = self.tell()
         if at - self._window_at == len(self._window_data) and at < self.stat.size:
             self._fetch(0, at)
@@ -121,19 +124,19 @@ class GridReader(io.RawIOBase):
         self._window_data = b""
         super().close()
 
-    def _keep(self, at: int, data: bytes) -> None:
-        """Make these, from `at` on, the window, and go to their start."""
-        io.BytesIO.__init__(self._window, data)  # shares them; write() would copy
+    def _set_window(self, at: int, data: bytes) -> None:
+        """Replace the buffer with `data`, which starts at offset `at`, and seek there."""
+        io.BytesIO.__init__(self._window, data)  # shares the bytes; write() would copy them
         self._window_at, self._window_data = at, data
 
     def _fetch(self, wanted: int, begun_at: int) -> bytes:
-        """The next bytes, behind the window; a reader in small steps gets more into the window.
+        """Fetch the `wanted` bytes that follow the buffer, reading ahead for small reads.
 
-        :param begun_at: where to be after an error, so that who reads again misses nothing.
+        :param begun_at: the position to restore after an error, so that a retry misses nothing.
         """
         at = self.tell()
         forward = at == self._next_at
-        least = AHEAD_BYTES if forward else BLOCK_BYTES - at % BLOCK_BYTES
+        least = READ_AHEAD_BYTES if forward else BLOCK_BYTES - at % BLOCK_BYTES
         length = max(wanted, least)
         try:
             data = self._runner.run(lambda: self._content.pread(at, length))
@@ -142,21 +145,21 @@ class GridReader(io.RawIOBase):
             raise
         self._next_at = at + len(data)
         if wanted < least:
-            self._keep(at, data)
+            self._set_window(at, data)
             return self._window.read(wanted)
-        self._keep(self._next_at, b"")
+        self._set_window(self._next_at, b"")
         return data
 
 
 class GridWriter(io.RawIOBase):
-    """A new version of a file, written from its start to its end.
+    """A file that is open for sequential writing; get one from :meth:`Grid.open`.
 
-    It appears, whole, when it is closed. Where a `with` block ends in an exception, and where it
-    is forgotten without being closed, nothing appears. That goes for a `with` around this object:
-    Python's wrappers, such as io.TextIOWrapper, close what they wrap also after an exception. Flush
-    and detach them inside it.
+    The new version appears atomically when the writer is closed. If its `with` block ends in an
+    exception, or it is never closed, nothing is published. Wrappers such as
+    :class:`io.TextIOWrapper` close the underlying file even after an exception, so put the `with`
+    around this object, and flush and detach the wrapper inside it.
 
-    :ivar published: what appeared, once it is closed.
+    :ivar published: the :class:`Stat` of the new version, once the writer is closed.
     """
 
     def __init__(self, runner: Runner, upload: StreamUpload, path: str, mode: str) -> None:
@@ -165,7 +168,7 @@ class GridWriter(io.RawIOBase):
         self.mode = mode
         self._runner = runner
         self._upload: StreamUpload = upload
-        self._gathered = bytearray()
+        self._buffer = bytearray()
         self._at = upload.size
         self._error: BaseException | None = None
         self.published: Stat | None = None
@@ -184,35 +187,36 @@ class GridWriter(io.RawIOBase):
         raise io.UnsupportedOperation("not open for reading")
 
     def write(self, data: Any) -> int:
-        """Take all of `data`; returns once there is room for more.
+        """Write all of `data` and return its length, blocking while the upload buffers are full.
 
-        :raises GridError: why what was taken before could not be stored; it stays so.
+        :raises GridError: if earlier data could not be stored. The writer cannot be used
+            afterwards.
         """
         if self.closed:
             raise ValueError("I/O operation on closed file")
         with flat(data) as view:
             try:
-                if self._gathered or len(view) < GATHER_BYTES:
-                    self._gathered += view
-                    if len(self._gathered) >= GATHER_BYTES:
-                        self._hand_over()
+                if self._buffer or len(view) < WRITE_BUFFER_BYTES:
+                    self._buffer += view
+                    if len(self._buffer) >= WRITE_BUFFER_BYTES:
+                        self._send_buffer()
                 else:
                     self._send(view)
                 self._at += len(view)
-            except BaseException as error:  # as Ctrl-C between two lines: some may be lost
+            except BaseException as error:  # such as Ctrl-C, after which data may be missing
                 self._error = error
                 raise
             return len(view)
 
     def close(self) -> None:
-        """Publish the file.
+        """Publish the file and close the writer.
 
-        :raises GridError: why it could not be; nothing appears then.
+        :raises GridError: if the file could not be published.
         """
         if self.closed:
             return
         try:
-            self._hand_over()
+            self._send_buffer()
             self.published = self._runner.run(self._upload.publish)
         except BaseException:
             self.abort()
@@ -221,7 +225,7 @@ class GridWriter(io.RawIOBase):
             super().close()
 
     def abort(self) -> None:
-        """Give it up: nothing appears."""
+        """Close the writer without publishing anything."""
         if not self.closed:
             super().close()
             self._runner.run(self._upload.abort)
@@ -251,8 +255,8 @@ class GridWriter(io.RawIOBase):
         message = f"{self.name} was never closed, so the data written to it was discarded"
         warnings.warn(message, RuntimeWarning, stacklevel=3, source=self)
 
-    def _hand_over(self) -> None:
-        data, self._gathered = self._gathered, bytearray()
+    def _send_buffer(self) -> None:
+        data, self._buffer = self._buffer, bytearray()
         self._send(memoryview(data))
 
     def _send(self, view: memoryview) -> None:
@@ -270,8 +274,9 @@ class GridEditor(io.RawIOBase):
     """An existing file, open for reading and writing at any offset.
 
     The changes appear as a new version when the file is closed. If its `with` block ends in an
-    exception, or it is never closed, the unpublished changes are discarded.
-    :class:`~filegrid.client.FileEditor` says when changes are published early.
+    exception, or it is never closed, the unpublished changes are discarded. Changes are published
+    earlier if they exceed 1 GiB or 4000 separate ranges, or if data that was already uploaded is
+    reread or rewritten. Get an editor from :meth:`Grid.edit`.
 
     :ivar published: the state of the file, once it is closed.
     """
@@ -373,10 +378,10 @@ def _position(offset: int, whence: int, current: int, size: int) -> int:
     """Return the position that a call to `seek` asks for."""
     bases = {io.SEEK_SET: 0, io.SEEK_CUR: current, io.SEEK_END: size}
     if whence not in bases:
-        raise ValueError(f"whence is 0, 1 or 2, not {whence!r}")
+        raise ValueError(f"whence must be 0, 1 or 2, not {whence!r}")
     at = bases[whence] + operator.index(offset)
     if at < 0:
-        raise ValueError("a position is not negative")
+        raise ValueError("the file position must not be negative")
     return at
 
 

@@ -29,7 +29,7 @@ Mode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
 
 
 class FileClient(Names, Supervision):
-    """The operations of :class:`~filegrid.client.GridClient` on which sync is built."""
+    """The file operations of :class:`~filegrid.client.GridClient`, on which sync is built."""
 
     @property
     def runtime(self) -> Runtime:
@@ -49,18 +49,30 @@ class FileClient(Names, Supervision):
         metadata: Mapping[str, str] | None = None,
         if_version: int | None = None,
     ) -> Stat:
-        """Upload a local file, or the rest of a binary file object, as the file `path`.
+        """Upload a local file or a binary file object.
 
-        :param replication: replicas of each chunk; None for what the folder's policy says.
-        :param moved: told how many more bytes have gone out; all are acknowledged at the end.
-        :param noted: told, in words, of what is no error: that the local file grew meanwhile, and
-            was stored as long as it was at first.
-        :param content_type: as in HTTP; kept as it is said.
-        :param metadata: names and values of at most 8 KiB together, likewise.
-        :param if_version: replace `path`, but only this version of it, of :attr:`Stat.version`.
-        :raises AlreadyExists: where `path` exists and `overwrite` is false.
-        :raises VersionConflict: where it does not have `if_version` any more.
-        :raises SourceChanged: where the local file changed otherwise; nothing is published.
+        The new version appears atomically, once all of its data is durable. For example::
+
+            stat = await client.put("results.csv", "/lab/results.csv", overwrite=True)
+
+        :param source: the path of a local file, or a file object, which is read from its current
+            position to its end.
+        :param path: the grid path to write.
+        :param replication: the number of replicas of each chunk; None follows the folder's policy.
+        :param overwrite: whether an existing file may be replaced.
+        :param moved: a progress callback, called with each further number of bytes sent.
+        :param noted: called with the text of each warning, for example that the local file grew
+            during the upload and was stored at its original length.
+        :param content_type: the MIME type, stored as given.
+        :param metadata: user-defined names and values, at most 8 KiB in total.
+        :param if_version: replace the file only if its :attr:`Stat.version` is this number.
+        :returns: the :class:`Stat` of the new version.
+        :raises AlreadyExists: if `path` exists and neither `overwrite` nor `if_version` is given.
+        :raises VersionConflict: if the file's version is not `if_version`.
+        :raises NoSuchPath: if the parent folder does not exist.
+        :raises NoSpace: if the grid is full or a quota would be exceeded.
+        :raises SourceChanged: if the local file changed during the upload, other than by growing.
+            Nothing is published.
         """
         said = of_words(path, content_type, metadata)
         writer = self.file_writer(
@@ -87,7 +99,25 @@ class FileClient(Names, Supervision):
         metadata: Mapping[str, str] | None = None,
         if_version: int | None = None,
     ) -> Stat:
-        """Make `data` the contents of the file `path`; as :meth:`put`."""
+        """Create or replace a file atomically, with `data` as its content.
+
+        For example::
+
+            await client.write_bytes("/lab/note.txt", b"hello", content_type="text/plain")
+
+        :param path: the grid path to write.
+        :param data: the content. It must not change before the call returns.
+        :param replication: the number of replicas of each chunk; None follows the folder's policy.
+        :param overwrite: whether an existing file may be replaced.
+        :param content_type: the MIME type, stored as given.
+        :param metadata: user-defined names and values, at most 8 KiB in total.
+        :param if_version: replace the file only if its :attr:`Stat.version` is this number.
+        :returns: the :class:`Stat` of the new version.
+        :raises AlreadyExists: if `path` exists and neither `overwrite` nor `if_version` is given.
+        :raises VersionConflict: if the file's version is not `if_version`.
+        :raises NoSuchPath: if the parent folder does not exist.
+        :raises NoSpace: if the grid is full or a quota would be exceeded.
+        """
         said = of_words(path, content_type, metadata)
         writer = self.file_writer(
             path,
@@ -113,7 +143,7 @@ class FileClient(Names, Supervision):
 
         :param files: pairs of a source and a grid path. A source is the path of a local file, or
             the content as bytes.
-        :param replication: replicas of each chunk; None follows each folder's policy.
+        :param replication: the number of replicas of each chunk; None follows each folder's policy.
         :param overwrite: whether existing files may be replaced.
         :returns: the :class:`Stat` or the error of each file, in the order of `files`.
         :raises InvalidPath: if a grid path is malformed; nothing is written.
@@ -126,9 +156,13 @@ class FileClient(Names, Supervision):
         )
 
     async def append(self, path: AnyPath, data: Bytes) -> Stat:
-        """Add `data` at the end of a file, which is made where it is missing.
+        """Append `data` to a file atomically, creating the file if it does not exist.
 
-        :raises VersionConflict: where somebody else changed the file meanwhile.
+        :param path: the grid path of the file.
+        :param data: the bytes to append.
+        :returns: the :class:`Stat` of the new version.
+        :raises VersionConflict: if another client changed the file during the call; nothing is
+            appended.
         """
         writer = await self.open_append(path)
         try:
@@ -154,10 +188,19 @@ class FileClient(Names, Supervision):
     async def open(
         self, path: AnyPath, mode: Mode = "rb", *, replication: int | None = None
     ) -> Content | StreamUpload:
-        """A file to read, or one to write and publish.
+        """Open a file for reading or writing.
 
-        :param mode: "rb" reads one version, "wb" makes a new one and "xb" the first one, "ab" goes
-            on at the end.
+        Written data appears atomically when the returned upload is published.
+
+        :param path: the grid path of the file.
+        :param mode: "rb" reads the current version, "wb" creates or replaces the file, "xb" creates
+            it only if it does not exist, and "ab" appends.
+        :param replication: the number of replicas of each new chunk; None follows the folder's
+            policy.
+        :returns: a :class:`Content` for "rb", otherwise a :class:`StreamUpload`.
+        :raises NoSuchPath: if the file to read, or the folder to write in, does not exist.
+        :raises AlreadyExists: if the mode is "xb" and the file exists.
+        :raises ValueError: if the mode is not one of these four.
         """
         if mode == "rb":
             return await self.open_read(path)
@@ -165,7 +208,7 @@ class FileClient(Names, Supervision):
             return await self.open_append(path, replication=replication)
         if mode in ("wb", "xb"):
             return await self.open_write(path, replication=replication, overwrite=mode == "wb")
-        raise ValueError(f"mode is one of rb, wb, xb and ab, not {mode!r}")
+        raise ValueError(f"mode must be rb, wb, xb or ab, not {mode!r}")
 
     async def open_write(
         self,
@@ -178,10 +221,26 @@ class FileClient(Names, Supervision):
         if_version: int | None = None,
         chunk_bytes: int | None = None,
     ) -> StreamUpload:
-        """A new file whose bytes come later: write to it, then publish or abort it.
+        """Open a new version of a file for writing as a stream.
 
-        :param chunk_bytes: length of its chunks, a multiple of 64 KiB; None for the grid's usual
-            one. Files of whole chunks that are alike can be joined without moving a byte.
+        Write to the returned upload, then publish or abort it. For example::
+
+            upload = await client.open_write("/lab/out.csv")
+            await upload.write(b"a,b")
+            stat = await upload.publish()
+
+        :param path: the grid path to write.
+        :param replication: the number of replicas of each chunk; None follows the folder's policy.
+        :param overwrite: whether an existing file may be replaced.
+        :param content_type: the MIME type, stored as given.
+        :param metadata: user-defined names and values, at most 8 KiB in total.
+        :param if_version: replace the file only if its :attr:`Stat.version` is this number.
+        :param chunk_bytes: the chunk size, a multiple of 64 KiB; None for the grid's default. Files
+            that consist of full chunks of the same size can be joined without copying data.
+        :returns: a :class:`StreamUpload`.
+        :raises AlreadyExists: if `path` exists and neither `overwrite` nor `if_version` is given.
+        :raises VersionConflict: if the file's version is not `if_version`.
+        :raises NoSuchPath: if the parent folder does not exist.
         """
         writer = self.file_writer(
             path,
@@ -194,7 +253,14 @@ class FileClient(Names, Supervision):
         return await writer.open()
 
     async def open_append(self, path: AnyPath, *, replication: int | None = None) -> StreamUpload:
-        """As :meth:`open_write`, going on where the file ends now."""
+        """Open a file for appending, creating it if it does not exist.
+
+        :param path: the grid path of the file.
+        :param replication: the number of replicas of each new chunk; None keeps the file's own, or
+            follows the folder's policy for a new file.
+        :returns: a :class:`StreamUpload`. Publishing it raises VersionConflict if another client
+            has changed the file.
+        """
         return await self.file_writer(path, replication=replication).open_appending()
 
     async def get(
@@ -205,11 +271,20 @@ class FileClient(Names, Supervision):
         overwrite: bool = True,
         moved: Callable[[int], None] | None = None,
     ) -> Stat:
-        """Download a file to a local one, which appears whole or not at all, or to a file object.
+        """Download a file, verifying every block.
 
-        :param overwrite: whether a local file may be replaced.
-        :param moved: told how many more bytes were written.
-        :returns: what was downloaded.
+        A local file appears atomically, once it is complete. For example::
+
+            await client.get("/lab/results.csv", "results.csv")
+
+        :param path: the grid path to read.
+        :param target: a local path, or a binary file object to write to.
+        :param overwrite: whether an existing local file may be replaced.
+        :param moved: a progress callback, called with each further number of bytes written.
+        :returns: the :class:`Stat` of the version that was downloaded.
+        :raises NoSuchPath: if the file does not exist.
+        :raises IsAFolder: if `path` is a folder.
+        :raises AlreadyExists: if the local file exists and `overwrite` is false.
         """
         content = await self.open_read(path)
         report = moved or (lambda _: None)
@@ -224,7 +299,14 @@ class FileClient(Names, Supervision):
         return content.stat
 
     async def open_read(self, path: AnyPath) -> Content:
-        """The version that the file has now; it stays this version (R19)."""
+        """Open the current version of a file for reading.
+
+        :param path: the grid path to read.
+        :returns: a :class:`Content`, which keeps reading this version even if the path changes
+            (R19).
+        :raises NoSuchPath: if the file does not exist.
+        :raises IsAFolder: if `path` is a folder.
+        """
         return await open_content(self.context, findable(path))
 
     def open_version(self, stat: Stat) -> Content:
@@ -246,6 +328,8 @@ class FileClient(Names, Supervision):
             finally:
                 await editor.close()
 
+        :param path: the grid path of the file.
+        :returns: a :class:`FileEditor`.
         :raises NoSuchPath, IsAFolder: if `path` is not a file.
         """
         content = await self.open_read(path)
@@ -255,7 +339,19 @@ class FileClient(Names, Supervision):
         return FileEditor(self, path, content, partial(self.capacity, path))
 
     async def read_bytes(self, path: AnyPath, offset: int = 0, length: int | None = None) -> bytes:
-        """The bytes from `offset` on, up to `length` or to the end of the file."""
+        """Read a file, or a range of it, into memory.
+
+        For example::
+
+            header = await client.read_bytes("/lab/big.bin", 0, 512)
+
+        :param path: the grid path to read.
+        :param offset: the position of the first byte.
+        :param length: the maximum number of bytes; None reads to the end of the file.
+        :returns: the bytes; fewer than `length` only at the end of the file.
+        :raises NoSuchPath: if the file does not exist.
+        :raises IsAFolder: if `path` is a folder.
+        """
         content = await open_content(self.context, findable(path))
         return await content.pread(offset, content.stat.size if length is None else length)
 
@@ -273,20 +369,30 @@ class FileClient(Names, Supervision):
         recursive: bool = False,
         completes: str | None = None,
     ) -> Stat:
-        """Make `target` a file of the same contents, in one step: they share their chunks.
+        """Copy a file atomically within the grid. The copy shares the source's chunks.
 
-        What was said of the file (permissions, times, type, metadata) goes along; replication and
-        quotas are those of the folder that it comes to.
+        Permissions, times, content type and metadata are copied too. Replication and quotas are
+        those of the target folder. For example::
 
-        :param content_type: and `metadata`: instead of both that `source` has.
-        :param if_version: only if `source` still has this version, of :attr:`Stat.version`.
-        :param if_target_version: replace `target`, but only this version of it.
+            await client.copy("/lab/model.bin", "/archive/model-v1.bin")
+
+        :param source: the grid path to copy.
+        :param target: the grid path of the copy.
+        :param overwrite: whether an existing `target` may be replaced.
+        :param replication: the number of replicas of each chunk; None follows the folder's policy.
+        :param content_type: the MIME type of the copy.
+        :param metadata: the metadata of the copy. If this or `content_type` is given, neither is
+            taken from `source`.
+        :param if_version: proceed only if the :attr:`Stat.version` of `source` is this number.
+        :param if_target_version: replace `target` only if its :attr:`Stat.version` is this number.
         :param recursive: also copy a folder, file by file; the other options apply to every file.
-            Files copied before an error stay.
+            Files copied before an error remain.
         :param completes: the folder of a multipart upload to remove in the same step.
+        :returns: the :class:`Stat` of `target`.
+        :raises AlreadyExists: if `target` exists and may not be replaced.
+        :raises NoSuchPath: if `source` does not exist.
+        :raises VersionConflict: if a version condition is not met.
         :raises InvalidRequest: if a version or `completes` is given for a folder.
-        :raises AlreadyExists: where `target` exists and `overwrite` is false.
-        :raises VersionConflict: where one of them has another version by now.
         """
         attributes = of_words(target, content_type, metadata)
         if recursive and (await self.stat(source)).is_folder:
@@ -330,16 +436,27 @@ class FileClient(Names, Supervision):
         if_target_version: int | None = None,
         completes: str | None = None,
     ) -> Stat:
-        """Make `target` a file of what all `sources` hold, one behind the other; they stay.
+        """Concatenate files in the grid into a new file. The sources are kept.
 
-        No byte is moved where each of them but the last is made of whole chunks of one length, or
-        of one chunk. What is behind the first that is not is written anew.
+        No data is copied if every source but the last consists of full chunks of one size, or is a
+        single chunk of that size. From the first source that does not fit, the data is read and
+        uploaded again.
 
-        :param sources: their paths, or what is known of them already, as of a listing.
+        :param sources: the files in order, as paths or as :class:`Stat` objects, for example from a
+            listing.
+        :param target: the grid path of the result.
+        :param overwrite: whether an existing `target` may be replaced.
+        :param replication: the number of replicas of each chunk; None follows the folder's policy.
+        :param content_type: the MIME type, stored as given.
+        :param metadata: user-defined names and values, at most 8 KiB in total.
+        :param if_target_version: replace `target` only if its :attr:`Stat.version` is this number.
         :param completes: the folder of a multipart upload to remove in the same step, so that its
             parts and `target` never count against a quota together.
-        :raises AlreadyExists, VersionConflict: as :meth:`copy`; also where a source is changed
-            meanwhile.
+        :returns: the :class:`Stat` of `target`.
+        :raises AlreadyExists: if `target` exists and may not be replaced.
+        :raises VersionConflict: if a source changes during the call, or the version of `target` is
+            not `if_target_version`.
+        :raises InvalidRequest: if `sources` is empty.
         """
         joint = Joint(
             context=self.context,

@@ -1,4 +1,4 @@
-"""The asynchronous client: the grid's verbs as coroutines on the Twisted reactor."""
+"""The asynchronous client API: grid operations as coroutines on the Twisted reactor."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from filegrid.client.core.tracing import traced
 from filegrid.client.file_client import FileClient
 from filegrid.client.file_client import Mode as Mode
 from filegrid.client.rpc.key_session import KeySession
-from filegrid.client.rpc.session import GOODBYE_SECONDS, Session
+from filegrid.client.rpc.session import CLOSE_SECONDS, Session
 from filegrid.client.servers.backoff import Avoided
 from filegrid.client.servers.context import Context
 from filegrid.client.servers.digest_cache import DigestCache
@@ -41,14 +41,15 @@ TIMEOUT_SECONDS = 30.0
 
 @traced
 class GridClient(FileClient):
-    """The files of a grid. Paths are absolute grid paths, as text or as pathlib has them.
+    """An asynchronous client of a grid; get one from :meth:`connect`.
 
-    Every verb waits for the grid for `timeout_seconds` without progress, then raises
-    :class:`~filegrid.errors.Unavailable`, or :class:`~filegrid.errors.OutcomeUnknown` where a
-    change may have been applied. A verb can be cancelled.
+    Paths are absolute grid paths, given as strings or :mod:`pathlib` objects. An operation that
+    makes no progress for `timeout_seconds` raises :class:`~filegrid.errors.Unavailable`, or
+    :class:`~filegrid.errors.OutcomeUnknown` if a change may have been applied. Every operation can
+    be cancelled.
 
-    :ivar accounts: who may speak to the grid; for operators.
-    :ivar identity: of the certificate that it shows.
+    :ivar accounts: the operations on certificates and access keys, for operators.
+    :ivar identity: the identity in this client's certificate.
     """
 
     def __init__(
@@ -108,23 +109,36 @@ class GridClient(FileClient):
         *,
         timeout_seconds: float | None = None,
     ) -> GridClient:
-        """A client by the configuration file `config`; None looks where the command looks.
+        """Connect to a grid and return an asynchronous client.
 
-        :param timeout_seconds: None takes it from the file, where 30 is the default.
-        :raises NoSuchPath: where there is no configuration.
-        :raises NotPermitted: where the credentials that it names cannot be used.
+        For example::
+
+            client = await GridClient.connect(reactor, "grid.toml")
+            try:
+                print(await client.read_bytes("/lab/note.txt"))
+            finally:
+                await client.close()
+
+        :param reactor: the Twisted reactor to run on.
+        :param config: the path of the configuration file; None searches the same places as the
+            `filegrid` command.
+        :param timeout_seconds: how long each operation waits without progress. None uses the
+            configured value, which defaults to 30.
+        :raises NoSuchPath: if no configuration file is found.
+        :raises NotPermitted: if the configured credentials cannot be used.
+        :raises WrongGrid: if the configuration and the certificate belong to different grids.
         """
         if timeout_seconds is not None and timeout_seconds <= 0:
-            raise InvalidRequest("timeout_seconds is more than 0", f"{timeout_seconds:g}")
+            raise InvalidRequest("timeout_seconds must be greater than 0", f"{timeout_seconds:g}")
         file = find_client_config(os.fspath(config) if config is not None else None, os.environ)
         settings = load_client(file)
         credentials = Credentials(settings.tls.certificate, settings.tls.authority)
         if settings.grid.id != credentials.identity.grid_id:
             raise WrongGrid(
-                f"it names grid {settings.grid.id}, and a certificate of grid"
-                f" {credentials.identity.grid_id}",
+                f"the configuration is for grid {settings.grid.id}, but the certificate is for "
+                f"grid {credentials.identity.grid_id}",
                 str(file),
-                advice="take the configuration and the certificate of one grid",
+                advice="use a configuration and a certificate of the same grid",
             )
         known_heads = KnownHeads.beside(file, settings.grid.id)
         runtime = replace(make_runtime(reactor, credentials), known_heads=known_heads)
@@ -147,10 +161,13 @@ class GridClient(FileClient):
         return client
 
     def acting_for(self, access_key: str) -> GridClient:
-        """A client with the rights of a key, over the links and the session of this one: for
-        gateways, whose certificate alone opens no file. It costs next to nothing.
+        """Return a client that has the permissions of an access key.
 
-        Its :meth:`close` ends what is under way there, and leaves this one as it is.
+        Gateways use this, because their own certificate gives no access to files. The new client
+        shares this one's connections and session, so it is cheap to create. Closing it fails only
+        its own operations.
+
+        :param access_key: the id of the access key.
         """
         client = copy(self)
         client.context = self.context.acting_for(access_key)
@@ -158,13 +175,16 @@ class GridClient(FileClient):
         return client
 
     async def close(self) -> None:
-        """Take leave of the grid; what is under way fails. Nothing is left on the reactor."""
+        """Close the session and the connections. Operations in flight fail.
+
+        No timer or connection is left on the reactor.
+        """
         if isinstance(self.context.session, KeySession):
             await self.context.end_own()
             await self.context.session.close()
             return
         if self._renewal is not None:
-            await self._renewal.stop(GOODBYE_SECONDS)
+            await self._renewal.stop(CLOSE_SECONDS)
         await self.context.close()
         self._clock.stop()
         if self._owns_runtime:
@@ -185,22 +205,27 @@ class GridClient(FileClient):
         max_delete: int | None = None,
         failed: Callable[[GridError], None] | None = None,
     ) -> Synced:
-        """Make the folder `target` hold what the folder `source` holds, by moving what differs.
+        """Synchronize the folder `target` with the folder `source`, transferring only what differs.
 
-        One of them is in the grid, and written as ``grid:/path``. Permissions, times, symbolic and
-        hard links go along.
+        One folder is local; the other is in the grid and is written as ``grid:/path``. Permissions,
+        modification times, symbolic links and hard links are preserved. For example::
 
-        :param delete: remove what `source` does not have; only if all of it could be read.
+            await client.sync("photos", "grid:/backup/photos", exclude=["*.tmp"])
+
+        :param source: the folder to read.
+        :param target: the folder to update.
+        :param delete: delete entries that `source` does not have, but only if all of `source` could
+            be read.
         :param dry_run: change nothing, and count what would be done.
-        :param checksum: compare digests also where length and time are the same.
-        :param exclude: patterns of what is left out, as of rsync.
+        :param checksum: compare digests even if size and modification time match.
+        :param exclude: rsync-style patterns of paths to skip.
         :param update: skip files that are newer in `target`.
         :param backup_dir: keep replaced and deleted files in this folder, on the same side as
             `target`. A relative path starts at `target`.
         :param max_delete: delete at most this many files, links and folders; more is a failure.
-        :param failed: told why a file could not be moved, while the others go on. Without it the
-            first of these errors is raised in the end.
-        :returns: what was done.
+        :param failed: called with the error of each file that could not be transferred, while the
+            others continue. If it is None, the first such error is raised at the end.
+        :returns: a :class:`Synced` summary of what was done.
         """
         from filegrid.client.sync.run import sync_all  # most commands do not need it
 

@@ -1,4 +1,4 @@
-"""What a client does with names: look, list, rename, remove, restore."""
+"""Namespace operations: stat, list, rename, remove, watch and restore."""
 
 from __future__ import annotations
 
@@ -24,44 +24,60 @@ from filegrid.protocol.wire.history_pb2 import GetHistory, History
 from filegrid.protocol.wire.values_pb2 import Attributes
 
 LIST_PAGE = 1000
-"""Names in one answer; a page is one moment, a whole listing is not."""
+"""The number of entries in one page. A page is a consistent snapshot; a whole listing is not."""
 
 MAX_ATTRIBUTE_ATTEMPTS = 5
 """How often `set_attributes` rereads a path that other clients keep changing."""
 
 
 class Names:
-    """The part of :class:`.grid.GridClient` that moves no bytes."""
+    """The metadata operations of :class:`~filegrid.client.GridClient`."""
 
     context: Context
 
     async def stat(self, path: AnyPath) -> Stat:
-        """:raises NoSuchPath: where nothing has this path."""
+        """Return the :class:`Stat` of a file, link or folder.
+
+        :param path: the grid path to look up.
+        :raises NoSuchPath: if the path does not exist.
+        """
         return await look_up(self.context, findable(path))
 
     async def listdir(self, path: AnyPath = "/") -> AsyncGenerator[Stat, None]:
-        """What is in a folder, in the byte order of the names.
+        """Yield the :class:`Stat` of each entry in a folder, in the byte order of the names.
 
-        :raises NotAFolder: where `path` is a file.
+        Entries are fetched in pages. Each page is a consistent snapshot, but the listing as a whole
+        is not. For example::
+
+            async for entry in client.listdir("/lab"):
+                print(entry.name, entry.size)
+
+        :param path: the folder to list.
+        :raises NoSuchPath: if the folder does not exist.
+        :raises NotAFolder: if `path` is a file.
         """
         page, after = await self.list_page(path)
         while after is not None:
-            following = Deferred.fromCoroutine(self.list_page(path, after))  # while this is used
+            following = Deferred.fromCoroutine(self.list_page(path, after))  # prefetch
             try:
                 for entry in page:
                     yield entry
                 page, after = await following
             finally:
-                following.addErrback(lambda _: None).cancel()  # where nobody wants it any more
+                following.addErrback(lambda _: None).cancel()  # the caller may have stopped early
         for entry in page:
             yield entry
 
     async def list_page(
         self, path: AnyPath, after: str = "", *, limit: int | None = None
     ) -> tuple[list[Stat], str | None]:
-        """A page of :meth:`listdir`: names greater than `after`, and where the next page begins.
+        """Return one page of a folder's entries, in the byte order of the names.
 
-        :param limit: the most entries to return; None for a full page.
+        :param path: the folder to list.
+        :param after: list only names greater than this.
+        :param limit: the maximum number of entries; None for a full page of 1000.
+        :returns: the entries, and the `after` value for the next page, or None after the last page.
+        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
         """
         request = head_pb2.List(path=findable(path), after=after, limit=limit or LIST_PAGE)
         listing = await self.context.session.call(request, head_pb2.Listing)
@@ -71,7 +87,17 @@ class Names:
     async def list_contents(
         self, path: AnyPath, after: str = ""
     ) -> tuple[list[Content], str | None]:
-        """As :meth:`list_page`, of what is to be read: for small files all that reading needs."""
+        """Return one page of a folder's entries, each opened for reading.
+
+        Small files come with their manifests or inline data, so reading them needs no further
+        request to the heads.
+
+        :param path: the folder to list.
+        :param after: list only names greater than this.
+        :returns: a :class:`Content` for each entry, and the `after` value for the next page, or
+            None after the last page.
+        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
+        """
         request = head_pb2.List(
             path=findable(path), after=after, with_chunks=True, knows_parts=True, takes_data=True
         )
@@ -91,20 +117,22 @@ class Names:
         limit: int = LIST_PAGE,
         folders_with: str = "",
     ) -> KeyPage:
-        """Files at any depth as object stores list them: by the byte order of their whole paths.
+        """Return one page of files at any depth, in the byte order of their full paths, as S3 does.
 
-        What is skipped costs nothing, however much it is. Folders are no keys, and what has no file
-        in it is no group, but for those of `folders_with`.
+        Skipped keys cost nothing, however many there are. Folders are not keys, and a folder
+        without files forms no group, except as `folders_with` selects.
 
-        :param prefix: what their paths begin with, a slash first; not only a whole folder.
-        :param after: only keys greater than this, as of :attr:`KeyPage.after`. Behind a group comes
-            what is not in it.
-        :param delimiter: those that have it behind the prefix are told as a group, once for all
-            that begin alike up to there.
-        :param limit: keys and groups in one page, up to 1000. There may be fewer, or none, and more
-            behind them.
-        :param folders_with: folders that have this in their metadata are keys, their paths with a
-            slash behind them.
+        :param prefix: list only paths that start with this text. It starts with a slash and need
+            not end at a folder boundary.
+        :param after: list only keys greater than this; pass :attr:`KeyPage.after` to continue. If
+            it names a group, the whole group is skipped.
+        :param delimiter: keys that contain this text after the prefix are rolled up into one group
+            for each common prefix.
+        :param limit: the maximum number of keys and groups, up to 1000. A page may be shorter or
+            empty even if more follow.
+        :param folders_with: also list folders that have this metadata entry, as keys with a
+            trailing slash.
+        :returns: a :class:`KeyPage`.
         """
         request = head_pb2.ListKeys(
             prefix=text_of(prefix),
@@ -118,8 +146,15 @@ class Names:
         return KeyPage(keys=keys, groups=[*page.groups], after=page.after or None)
 
     async def walk(self, path: AnyPath = "/") -> AsyncIterator[Stat]:
-        """Everything beneath a folder, each folder before what is in it. One that is removed
-        meanwhile is passed over."""
+        """Yield the :class:`Stat` of every entry below a folder, at any depth.
+
+        Each folder comes before its contents. A subfolder that is removed during the walk is
+        skipped.
+
+        :param path: the folder to start from, which is not yielded itself.
+        :raises NoSuchPath: if the folder does not exist.
+        :raises NotAFolder: if `path` is a file.
+        """
         walk = Walk(self.list_page, path)
         try:
             while page := await walk.next():
@@ -141,9 +176,12 @@ class Names:
     ) -> Stat:
         """Create a folder.
 
-        :param parents: also create missing parents, and accept a folder that exists already.
+        :param path: the grid path of the new folder.
+        :param parents: also create missing parents, and accept a folder that already exists.
         :param attributes: the mode, time, content type and metadata of the new folder.
-        :raises AlreadyExists: if the path exists.
+        :returns: the :class:`Stat` of the folder.
+        :raises AlreadyExists: if the path exists, unless it is a folder and `parents` is true.
+        :raises NoSuchPath: if the parent does not exist and `parents` is false.
         """
         request = values_pb2.MakeFolder(path=normal(path), parents=parents, attributes=attributes)
         return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
@@ -151,7 +189,10 @@ class Names:
     async def symlink(self, target: AnyPath, path: AnyPath, *, overwrite: bool = False) -> Stat:
         """Create a symbolic link at `path` that points to `target`, like :func:`os.symlink`.
 
-        :param target: stored as given; it need not exist.
+        :param target: the link's target, stored as given; it need not exist.
+        :param path: the grid path of the link.
+        :param overwrite: whether an existing file or link may be replaced.
+        :returns: the :class:`Stat` of the link.
         :raises AlreadyExists: if `path` exists and `overwrite` is false.
         :raises UnsupportedVersion: if a head runs a release without links.
         """
@@ -182,8 +223,9 @@ class Names:
         :param mode: the nine permission bits.
         :param modified_ns: the modification time, in nanoseconds since 1970.
         :param changed_ns: the ctime that mounts show; if None, the time of this change.
+        :param content_type: the MIME type.
         :param metadata: replaces all metadata; at most 8 KiB.
-        :returns: the new state.
+        :returns: the updated :class:`Stat`.
         :raises VersionConflict: if `path` is a :class:`Stat` that is out of date, or the path
             changed during each of five attempts.
         :raises InvalidRequest: if a value is out of range.
@@ -212,12 +254,21 @@ class Names:
         if_version: int | None = None,
         if_target_version: int | None = None,
     ) -> Stat:
-        """Give a file or folder, with all that is in it, another path, in one step.
+        """Move or rename a file or folder atomically.
 
-        :param if_version: only if `source` still has this version, of :attr:`Stat.version`.
-        :param if_target_version: replace `target`, but only this version of it.
-        :raises AlreadyExists: where `target` exists and `overwrite` is false.
-        :raises VersionConflict: where one of them has another version by now.
+        For example::
+
+            await client.rename("/lab/draft.txt", "/lab/final.txt", overwrite=True)
+
+        :param source: the current grid path.
+        :param target: the new grid path.
+        :param overwrite: whether an existing `target` may be replaced.
+        :param if_version: proceed only if the :attr:`Stat.version` of `source` is this number.
+        :param if_target_version: replace `target` only if its :attr:`Stat.version` is this number.
+        :returns: the :class:`Stat` of `target`.
+        :raises AlreadyExists: if `target` exists and may not be replaced.
+        :raises NoSuchPath: if `source` does not exist.
+        :raises VersionConflict: if a version condition is not met.
         """
         session, source, target = self.context.session, normal(source), normal(target)
         request = values_pb2.Rename(
@@ -239,15 +290,22 @@ class Names:
         if_no_files: bool = False,
         if_plain: bool = False,
     ) -> None:
-        """Remove a file or an empty folder.
+        """Move a file or folder to the trash, or delete it permanently.
 
-        :param recursive: a folder with all that is in it.
-        :param now: without keeping it in the trash.
-        :param if_version: only if it still has this version, of :attr:`Stat.version`. That of a
-            folder does not change with what is in it.
+        For example::
+
+            await client.remove("/lab/tmp", recursive=True)
+
+        :param path: the grid path to remove.
+        :param recursive: remove a folder with all of its contents.
+        :param now: bypass the trash.
+        :param if_version: remove it only if its :attr:`Stat.version` is this number. A folder's
+            version does not change with its contents.
         :param if_no_files: with `recursive`, raise FolderNotEmpty if there is a file at any depth.
         :param if_plain: raise InvalidRequest if the folder has a policy, a grant or a share link.
-        :raises VersionConflict: where it has another by now.
+        :raises NoSuchPath: if the path does not exist.
+        :raises FolderNotEmpty: if the folder has entries and `recursive` is false.
+        :raises VersionConflict: if the version is not `if_version`.
         """
         session, path = self.context.session, normal(path)
         wanted = await version_wanted(session, if_version, path)
@@ -264,24 +322,29 @@ class Names:
         await session.change(request, Done)
 
     def watch(self, path: AnyPath = "/", since: int | None = None, *, follow: bool = True) -> Watch:
-        """What happens to a file or folder, and to all below it, as it comes: to be gone through by
-        ``async for``. Nothing has to be there yet.
+        """Watch a file or folder, and everything below it, for changes.
 
-        Where it is awaited first, all that happens from then on is told: list what is there after
-        that, and nothing is missed.
+        The path need not exist yet. Await the watch to start it, so a listing made afterwards
+        misses nothing. For example::
 
-        :param since: go on after the change with this number; None: from now on.
-        :param follow: wait for more; otherwise it ends with what has come to pass so far.
-        :raises HistoryGone: in its course, where not all since then is kept any more.
+            async for change in await client.watch("/inbox"):
+                print(change.kind, change.path)
+
+        :param path: the grid path to watch.
+        :param since: resume after the change with this :attr:`Change.number`; None starts now.
+        :param follow: wait for new changes. If false, iteration ends after the changes made so far.
+        :returns: a :class:`Watch` that yields :class:`Change` objects.
+        :raises HistoryGone: during iteration, if changes after `since` are no longer retained.
         """
         return Watch(self.context.session, findable(path), since, follow=follow)
 
     async def history(self, path: AnyPath = "", who: str = "") -> AsyncGenerator[Change, None]:
-        """Who changed what, the oldest first, as far as it is kept; also what was done to the grid
-        itself.
+        """Yield the retained audit log as :class:`Change` objects, oldest first.
 
-        :param path: only of this file or folder, and of all below it.
-        :param who: only what the holder of this certificate or key did.
+        The log includes administrative changes to the grid itself.
+
+        :param path: include only changes to this file or folder and everything below it.
+        :param who: include only changes made with the certificate or access key of this name.
         """
         request = GetHistory(
             path=findable(path) if path else "", after=0, as_kept=True, who=who, with_grid=True
@@ -296,7 +359,7 @@ class Names:
     # The trash
 
     async def list_trash(self) -> AsyncIterator[Trashed]:
-        """What was removed or replaced and can still be restored, a page at a time."""
+        """Yield a :class:`Trashed` for each removed or replaced item that can be restored."""
         after, more = 0, True
         while more:
             request = head_pb2.ListTrash(after=after)
@@ -307,17 +370,24 @@ class Names:
             more = page.more
 
     async def restore(self, trash_id: int, target: AnyPath = "") -> Stat:
-        """Take something out of the trash again, with all that is below it.
+        """Restore a file, or a folder with its contents, from the trash.
 
-        :param target: its new path; where it was, by default.
-        :raises NoSuchPath: where the trash has it no more, or its folder is gone.
-        :raises AlreadyExists: where the path is taken.
+        :param trash_id: the :attr:`Trashed.id` of the item.
+        :param target: the path to restore to; by default the original path.
+        :returns: the :class:`Stat` of the restored item.
+        :raises NoSuchPath: if the item is no longer in the trash, or the parent folder does not
+            exist.
+        :raises AlreadyExists: if the path exists.
         """
         path = normal(target) if target else ""
         request = values_pb2.RestoreTrash(trash_id=trash_id, target=path)
         return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
 
     async def empty_trash(self, *trash_ids: int) -> None:
-        """Take apart for good what is in the trash: these, or all; for operators."""
+        """Permanently delete items from the trash. Requires an operator certificate.
+
+        :param trash_ids: the :attr:`Trashed.id` of each item. If none is given, the whole trash is
+            emptied.
+        """
         request = values_pb2.EmptyTrash(trash_ids=trash_ids)
         await self.context.session.change(request, Done)

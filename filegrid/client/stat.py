@@ -1,4 +1,4 @@
-"""What callers are told of a file or folder."""
+"""The metadata types that the client returns."""
 
 from __future__ import annotations
 
@@ -17,58 +17,58 @@ NO_METADATA: Mapping[str, str] = {}
 
 
 class Stat(NamedTuple):
-    """A file or folder as it was at one moment.
+    """A snapshot of the metadata of a file, link or folder.
 
-    A tuple is made in half the time, and listings are long.
+    It is a named tuple because that takes half as long to create, which matters in long listings.
     """
 
     path: str
     kind: Literal["file", "folder", "link"]
     size: int
-    """Bytes; 0 of a folder."""
+    """The size in bytes; 0 for a folder."""
     mtime: float
-    """Seconds since 1970, by the clock of the head that made the version: when it came here."""
+    """The time at which this version was stored, in seconds since 1970, by the leader's clock."""
     replication: int
-    """Replicas that each chunk should have; 0 of a folder."""
+    """The target number of replicas of each chunk; 0 for a folder."""
     digest: str
-    """Hexadecimal, over the digests of the chunks; empty of a folder."""
+    """The hexadecimal digest of the file's chunk digests; empty for a folder."""
     version: int
-    """Grows with every change of what the path names."""
+    """A number that increases with every change to the entry at this path."""
     chunk_bytes: int
     chunk_count: int
     content_id: bytes
-    """Names this version of the contents."""
+    """The unique id of this version of the content."""
     mode: int | None = None
-    """Nine permission bits, as its owner gave them; None where nobody did, here and below."""
+    """The nine permission bits, or None if they were never set."""
     modified_ns: int | None = None
-    """Nanoseconds since 1970: when it was changed where it came from."""
+    """The modification time set by the writer, in nanoseconds since 1970, or None."""
     target: str = ""
-    """Of a link: where it leads."""
+    """The target of a symbolic link; otherwise empty."""
     content_type: str = ""
     metadata: Mapping[str, str] = NO_METADATA
     md5: str = ""
-    """Hexadecimal, where somebody had it."""
+    """The hexadecimal MD5 of the content if the writer supplied it; otherwise empty."""
     changed_ns: int | None = None
-    """Nanoseconds since 1970: when a mount changed its contents, or what is said of it."""
+    """The ctime set by a mount when it changed content or attributes, in nanoseconds, or None."""
 
     @property
     def name(self) -> str:
-        """The last name of the path; empty of the root."""
+        """The last component of the path; empty for the root."""
         return self.path.rpartition("/")[2]
 
     @property
     def modified(self) -> float | None:
-        """:attr:`modified_ns` in seconds."""
+        """The modification time set by the writer, in seconds since 1970, or None."""
         return None if self.modified_ns is None else self.modified_ns / NANOSECONDS
 
     @property
     def dated_ns(self) -> int:
-        """:attr:`modified_ns`, or when it came here where nobody said it."""
+        """The writer's modification time, or else the storage time, in nanoseconds since 1970."""
         return self.came_ns if self.modified_ns is None else self.modified_ns
 
     @property
     def came_ns(self) -> int:
-        """:attr:`mtime` in nanoseconds."""
+        """The time at which this version was stored, in nanoseconds since 1970."""
         return round(self.mtime * MILLISECONDS) * (NANOSECONDS // MILLISECONDS)
 
     @property
@@ -77,7 +77,7 @@ class Stat(NamedTuple):
 
     @classmethod
     def from_wire(cls, node: wire.Node) -> Stat:
-        """All at once, by place: a folder may have a million of them."""
+        """Convert a protobuf node, with positional arguments for speed in large listings."""
         kind: Literal["file", "folder", "link"]
         kind = "folder" if node.kind == wire.NODE_KIND_FOLDER else "file"
         found = (
@@ -108,7 +108,7 @@ class Stat(NamedTuple):
         )
 
     def document(self) -> dict[str, Any]:
-        """As `filegrid ls --json` prints it."""
+        """Return the entry as `filegrid ls --json` prints it."""
         return {
             "path": self.path,
             "name": self.name,
@@ -127,7 +127,10 @@ class Stat(NamedTuple):
         }
 
     def attributes(self) -> wire.Attributes:
-        """What its owner said of it, to be changed and said again: which is a change itself."""
+        """Return the attributes as a message that can be modified and written back.
+
+        `changed_ns` is omitted, because writing the attributes is itself a change.
+        """
         return wire.Attributes(
             mode=self.mode,
             modified_ns=self.modified_ns,
@@ -140,30 +143,30 @@ class Stat(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyPage:
-    """A page of keys and groups, each in the byte order of the keys."""
+    """One page of an S3-style listing. Keys and groups are each sorted in byte order."""
 
     keys: list[Stat]
-    """Files, and folders where these are wanted, whose keys end with a slash."""
+    """The files, and any requested folders, whose keys end with a slash."""
     groups: list[str]
-    """What the keys of each begin with, up to the delimiter."""
+    """The common prefixes, each up to the delimiter."""
     after: str | None
-    """Where the next page begins; None where none follows."""
+    """The `after` value for the next page; None if this is the last page."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Trashed:
-    """Something in the trash, with all that is below it."""
+    """A file, or a folder with its contents, in the trash."""
 
     id: int
     path: str
-    """Where it was."""
+    """The path from which the item was removed."""
     kind: Literal["file", "folder"]
     files: int
     bytes: int
     removed: float
-    """Seconds since 1970."""
+    """The time of removal, in seconds since 1970."""
     left_seconds: float
-    """Until it is gone for good."""
+    """The time until the item is deleted permanently."""
 
     @classmethod
     def from_wire(cls, entry: head_pb2.TrashEntry) -> Trashed:
@@ -180,7 +183,7 @@ class Trashed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FolderPolicy:
-    """What a folder says for all below it, and what lies there; None: it says nothing."""
+    """The policy and usage of a folder tree. A field is None if this folder does not set it."""
 
     path: str
     replication: int | None

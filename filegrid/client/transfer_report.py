@@ -1,4 +1,4 @@
-"""What transfers of whole folders share, whichever way they go."""
+"""Progress reporting and concurrency limits for transfers of folder trees."""
 
 from __future__ import annotations
 
@@ -22,18 +22,21 @@ from filegrid.errors import (
 from filegrid.net.tasks import Tasks
 
 FILES_IN_FLIGHT = 64
-"""A small file is a few round trips and an fsync: that many at once hide them, and share them."""
+"""The number of files transferred at once. A small file costs a few round trips and an fsync, which
+concurrent files overlap and share.
+"""
 
 FOLDERS_IN_FLIGHT = 16
-"""Looked through at once: one after the other they would wait for each other's round trips, and
-files of small folders would not keep each other company."""
+"""The number of folders listed at once. This overlaps their round trips and lets the files of small
+folders share batches.
+"""
 
 T = TypeVar("T")
 
 
 @dataclass(slots=True)
 class Usage:
-    """What a folder holds, at any depth."""
+    """The totals of a folder's contents, at any depth."""
 
     files: int = 0
     folders: int = 0
@@ -42,18 +45,19 @@ class Usage:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """Whom to tell of what.
+    """The progress callbacks of a transfer.
 
-    :ivar expected: there is a file of so many bytes.
-    :ivar moved: so many more bytes were moved.
-    :ivar failed: a file or folder could not be, and the others go on.
-    :ivar kept: the file of so many bytes is there already, and none of them was moved.
-    :ivar ended: it is over with one of the files that were expected, well or not.
-    :ivar left_out: something that is no file, or cannot be one there; `failed` where it is None.
-    :ivar did: `send`, `update`, `skip` or `delete`, and what, by its path below the folder. In a
-        dry run it is only what would be done.
-    :ivar noted: something that its reader may want to know, and that is no failure.
-    :ivar counted: how much there is in all, as soon as that is known; counted only for who asks.
+    :ivar expected: called with the size of each file that is found.
+    :ivar moved: called with each further number of bytes transferred.
+    :ivar failed: called with the error of a file or folder; the transfer continues.
+    :ivar kept: called with the size of a file that needed no data transfer.
+    :ivar ended: called when an expected file has succeeded or failed.
+    :ivar left_out: called for an entry that is not a file or cannot be stored at the target. If it
+        is None, `failed` is called instead.
+    :ivar did: called with an action (`send`, `update`, `skip` or `delete`) and the relative path.
+        In a dry run the action is not performed.
+    :ivar noted: called with the text of a warning.
+    :ivar counted: called with the totals once they are known. If it is None, they are not counted.
     """
 
     expected: Callable[[int], None]
@@ -67,7 +71,7 @@ class Report:
     counted: Callable[[Usage], None] | None = None
 
     def expect_all(self, files: int, size: int) -> None:
-        """There is no more than these."""
+        """Report the final totals of the transfer."""
         if self.counted is not None:
             self.counted(Usage(files=files, bytes=size))
 
@@ -78,7 +82,10 @@ class Report:
 async def visit_all(
     level: list[T], visit: Callable[[T, list[T]], Coroutine[Deferred[Any], Any, None]]
 ) -> None:
-    """Visit folders, some at a time; each visit adds those below to the list that it gets."""
+    """Visit a folder tree concurrently, level by level.
+
+    `visit` is called with a folder and a list to which it appends the subfolders.
+    """
     while level:
         below: list[T] = []
         async with Window(FOLDERS_IN_FLIGHT) as window:
@@ -90,9 +97,10 @@ async def visit_all(
 async def one_file(
     work: Callable[[], Coroutine[Deferred[Any], Any, object]], report: Report, path: str = ""
 ) -> None:
-    """What is wrong with one is reported; a grid that cannot be reached is the end of all.
+    """Transfer one file and report its error, but raise if the whole grid is unavailable.
 
-    :param path: whose own servers may be down, while others can be read.
+    :param path: the file's path. An Unavailable error about this path is only reported, because
+        other files may be on servers that are up.
     """
     try:
         await work()
@@ -107,17 +115,17 @@ async def one_file(
 async def counting(
     report: Report, count: Callable[[], Coroutine[Deferred[Any], Any, Usage]]
 ) -> AsyncIterator[None]:
-    """Count what there is in all while it is transferred, if somebody wants to know."""
+    """Count the totals in the background during a transfer, if the report asks for them."""
     tell = report.counted
     if tell is None:
         yield
         return
 
     async def work() -> None:
-        with suppress(GridError):  # the transfer meets it as well, and says so
+        with suppress(GridError):  # the transfer meets the same error and reports it
             tell(await count())
 
-    tasks = Tasks("counting what there is")
+    tasks = Tasks("counting files")
     tasks.begin(work())
     try:
         yield
@@ -128,18 +136,18 @@ async def counting(
 
 
 def differs(path: str) -> AlreadyExists:
-    return AlreadyExists("it exists already, and is not the same", path, advice=TO_REPLACE)
+    return AlreadyExists("already exists with different content", path, advice=TO_REPLACE)
 
 
 async def usage(client: Names, path: str) -> Usage:
-    """Count what is at `path` and below."""
+    """Count the files, folders and bytes at and below `path`."""
     top = await client.stat(path)
     if not top.is_folder:
         return Usage(files=1, bytes=top.size)
     total = Usage()
 
     async def count(folder: str, below: list[str]) -> None:
-        with suppress(NoSuchPath, NotAFolder):  # removed since: it holds nothing any more
+        with suppress(NoSuchPath, NotAFolder):  # a folder that was removed counts as empty
             async for entry in client.listdir(folder):
                 if entry.is_folder:
                     total.folders += 1

@@ -1,4 +1,4 @@
-"""Whole folders, up, down and within the grid: many files in flight, since most files are small."""
+"""Upload, download and copy folder trees, with many files in flight because most are small."""
 
 from filegrid.client.copy_tree import copy_folder
 from filegrid.client.sync.downloads import download_folder, download_into

@@ -1,4 +1,4 @@
-"""All that is beneath a folder, in order; folders whose turn is near are listed ahead."""
+"""Walk a folder tree in order, prefetching the listings of the next folders."""
 
 from __future__ import annotations
 
@@ -11,22 +11,21 @@ from filegrid.client.core.paths import AnyPath
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath, NotAFolder
 
-AHEAD = 16
-"""Pages that are asked for before they are wanted: one after the other, a thousand folders would be
-a thousand round trips."""
+PREFETCH_PAGES = 16
+"""The number of pages to prefetch. Without prefetching, each folder would cost a round trip."""
 
 Page = tuple[list[Stat], str | None]
 
 
-class _Place(NamedTuple):
+class _Cursor(NamedTuple):
     path: AnyPath
     after: str
 
 
 class Walk:
-    """Each folder comes before what is in it. One that is removed meanwhile is passed over.
+    """A tree walk that yields each folder before its contents and skips folders that disappear.
 
-    :param list_page: as of :meth:`~filegrid.client.namespace.Names.list_page`.
+    :param list_page: returns a page of a folder's entries and the cursor of the next page.
     """
 
     def __init__(
@@ -35,39 +34,39 @@ class Walk:
         path: AnyPath,
     ) -> None:
         self._list_page = list_page
-        self._top = _Place(path, "")
-        self._places = [self._top]  # the next one last
-        self._below: list[_Place] = []  # of the folder that is being listed
-        self._asked: dict[_Place, Deferred[Page]] = {}
+        self._top = _Cursor(path, "")
+        self._cursors = [self._top]  # a stack
+        self._below: list[_Cursor] = []  # the subfolders of the folder being listed
+        self._prefetched: dict[_Cursor, Deferred[Page]] = {}
 
     async def next(self) -> list[Stat]:
-        """The next entries, some at a time; none at the end.
+        """Return the next page of entries, or an empty list at the end.
 
-        :raises NoSuchPath: where the folder itself is not there.
+        :raises NoSuchPath: if the top folder does not exist.
         """
-        while self._places:
-            for place in self._places[: -AHEAD - 1 : -1]:
-                if place not in self._asked:
-                    self._asked[place] = Deferred.fromCoroutine(self._list_page(*place))
-            place = self._places.pop()
+        while self._cursors:
+            for cursor in self._cursors[: -PREFETCH_PAGES - 1 : -1]:
+                if cursor not in self._prefetched:
+                    self._prefetched[cursor] = Deferred.fromCoroutine(self._list_page(*cursor))
+            cursor = self._cursors.pop()
             try:
-                page, after = await self._asked.pop(place)
+                page, after = await self._prefetched.pop(cursor)
             except (NoSuchPath, NotAFolder):
-                if place == self._top:
+                if cursor == self._top:
                     raise
                 page, after = [], None
-            self._below += [_Place(entry.path, "") for entry in page if entry.is_folder]
+            self._below += [_Cursor(entry.path, "") for entry in page if entry.is_folder]
             if after is not None:
-                self._places.append(_Place(place.path, after))
+                self._cursors.append(_Cursor(cursor.path, after))
             else:
-                self._places += reversed(self._below)
+                self._cursors += reversed(self._below)
                 self._below = []
             if page:
                 return page
         return []
 
     def close(self) -> None:
-        """Nobody wants the rest."""
-        for asked in self._asked.values():
+        """Cancel the prefetched listings."""
+        for asked in self._prefetched.values():
             asked.addErrback(lambda _: None).cancel()
-        self._asked.clear()
+        self._prefetched.clear()

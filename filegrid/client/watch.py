@@ -1,4 +1,4 @@
-"""What others change, told as it comes."""
+"""Change notifications, delivered by long polling."""
 
 from __future__ import annotations
 
@@ -13,35 +13,36 @@ from filegrid.errors import InvalidRequest
 from filegrid.protocol.wire import history_pb2 as wire
 
 WAIT_SECONDS = 50.0
-"""After which a head answers that nothing has happened: what thousands who wait cost then."""
+"""The long-poll timeout. It determines the load that thousands of idle watchers put on a head."""
 
 MAX_NUMBER = 2**63 - 1
 
 
 class Change(NamedTuple):
-    """Something that was done to a file or folder, or to the grid itself."""
+    """One change to a file, a folder or the grid itself."""
 
     number: int
-    """What to go on after, as ``since``; that of the next change is greater."""
+    """The sequence number, which increases with each change. Pass it as ``since`` to resume."""
     kind: str
-    """``made``, ``replaced``, ``appended``, ``removed``, ``moved``, ``attributes`` or ``restored``;
-    of the grid itself what was asked for, like ``add_head``."""
+    """One of ``made``, ``replaced``, ``appended``, ``removed``, ``moved``, ``attributes`` and
+    ``restored``, or the name of an administrative operation, such as ``add_head``.
+    """
     path: str
-    """Where it is now; where it was, if it was removed; empty of the grid itself."""
+    """The path after the change, or the path that was removed; empty for a change to the grid."""
     source: str
-    """Where it was, if it was moved."""
+    """The previous path, if the entry was moved."""
     is_folder: bool
-    """Where one was moved, removed or restored, all below it came or went by this one change."""
+    """Whether the entry is a folder. One move, removal or restore covers all of its contents."""
     version: int
-    """As in :class:`~filegrid.client.stat.Stat`."""
+    """The :attr:`Stat.version` of the entry."""
     at: float
-    """Seconds since 1970, by the clock of the head that led."""
+    """The time of the change, in seconds since 1970, by the leader's clock."""
     who: str
-    """The name of a certificate or a key; empty: the grid itself."""
+    """The name of the certificate or access key; empty if the grid itself made the change."""
     host: str
-    """From where."""
+    """The host from which the change was requested."""
     text: str
-    """What else there is to say."""
+    """Further details, as text."""
 
     @classmethod
     def from_wire(cls, change: wire.Change) -> Change:
@@ -60,18 +61,17 @@ class Change(NamedTuple):
 
 
 class Watch:
-    """The changes of a path, in order, each at least once; for ``async for``.
+    """An asynchronous iterator that yields the changes to a path in order, each at least once.
 
-    It may be gone through again after an error, as after the grid could not be reached for a while:
-    it goes on where it was.
+    After an error, such as an outage of the grid, iterating again resumes where it stopped.
 
-    :ivar wait_seconds: after which it is asked again where nothing has happened. Until then nobody
-        notices that the head which was asked says nothing any more.
+    :ivar wait_seconds: the long-poll timeout. A head that stops responding is not detected before
+        it expires.
     """
 
     def __init__(self, session: Session, path: str, since: int | None, *, follow: bool) -> None:
         if since is not None and not 0 <= since <= MAX_NUMBER:
-            raise InvalidRequest("since is the number of a change", str(since))
+            raise InvalidRequest("since must be the number of a change", str(since))
         self.wait_seconds = WAIT_SECONDS
         self._session = session
         self._path = path
@@ -79,19 +79,21 @@ class Watch:
         self._since = since
         self._page: deque[Change] = deque()
         self._page_end = 0
-        self._is_behind = True  # there may be more already
+        self._is_behind = True  # more changes may be available without waiting
 
     @property
     def since(self) -> int | None:
-        """To go on from here later; it also rises while nothing happens to the path. None: it has
-        not begun."""
+        """The position to resume from later, or None if the watch has not started.
+
+        It advances even while the path does not change.
+        """
         return self._since
 
     def __await__(self) -> Generator[Any, Any, Watch]:
         return self.begin().__await__()
 
     async def begin(self) -> Watch:
-        """Tell all that happens from now on, if it has not begun yet."""
+        """Start the watch at the current position, unless it has started already, and return it."""
         if self._since is None:
             now = await self._session.call(wire.GetHistory(path=self._path), wire.History)
             self._since = now.after
@@ -107,16 +109,16 @@ class Watch:
         return change
 
     async def next(self) -> Change | None:
-        """The next one; None at the end of what is not to be followed."""
+        """Return the next change, or None at the end if the watch does not follow."""
         while not self._page:
             if not (self._follow or self._is_behind):
                 return None
-            await self._ask()
+            await self._poll()
         change = self._page.popleft()
         self._since = change.number if self._page else self._page_end
         return change
 
-    async def _ask(self) -> None:
+    async def _poll(self) -> None:
         await self.begin()
         request = wire.GetHistory(path=self._path, after=self._since)
         page = None
@@ -134,7 +136,11 @@ class Watch:
 
 
 class BlockingWatch:
-    """As :class:`Watch`, for ``for``: each step waits for the next change."""
+    """An iterator that yields the changes to a path in order, each at least once.
+
+    Each step blocks until there is a change. After an error, iterating again resumes where it
+    stopped.
+    """
 
     def __init__(self, runner: Runner, watch: Watch) -> None:
         self._runner = runner
@@ -142,7 +148,7 @@ class BlockingWatch:
 
     @property
     def since(self) -> int:
-        """As :attr:`Watch.since`."""
+        """The position to pass as ``since`` to resume later. It advances even without changes."""
         return self._watch.since or 0
 
     def __iter__(self) -> BlockingWatch:

@@ -1,4 +1,4 @@
-"""What a client says and asks of the grid itself: policies, rights, its state, its nodes."""
+"""Administrative operations: policies, grants, share links, status and membership."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ from filegrid.protocol.wire.frame_pb2 import Done
 
 LEADERLESS_TRIES = 5
 LEADERLESS_SECONDS = 0.1
-"""Between two. Within a few of them a head that was away hears who leads."""
+"""The pause between status requests that report no leader. A head that has just reconnected learns
+the leader within a few of them.
+"""
 
 
 class GridSettings(NamedTuple):
@@ -39,18 +41,23 @@ class GridSettings(NamedTuple):
 
 
 class Supervision:
-    """The part of :class:`.grid.GridClient` that looks after the grid."""
+    """The administrative operations of :class:`~filegrid.client.GridClient`."""
 
     context: Context
 
     # Policies and quotas
 
     async def set_policy(self, path: AnyPath, *, unset: Sequence[str] = (), **values: int) -> None:
-        """Say what holds for a folder and all below it; for operators.
+        """Set the policy of a folder and everything below it. Requires an operator certificate.
 
-        :param values: of ``replication``, ``spread`` (of values_pb2.Spread), ``trash_seconds``,
-            ``quota_bytes`` and ``quota_files``; those not named stay as they are.
-        :param unset: the names of those that the folder is to say no more.
+        For example::
+
+            await client.set_policy("/scratch", replication=1, quota_bytes=10**12)
+
+        :param path: the folder.
+        :param values: any of ``replication``, ``spread`` (a ``values_pb2.Spread`` value),
+            ``trash_seconds``, ``quota_bytes`` and ``quota_files``. Other fields keep their values.
+        :param unset: the names of the fields to remove from the policy.
         """
         request = values_pb2.SetPolicy(path=normal(path), unset=unset)
         for name, value in values.items():
@@ -58,7 +65,7 @@ class Supervision:
         await self.context.session.change(request, Done)
 
     async def policies(self) -> list[FolderPolicy]:
-        """The folders that say something, with what they hold."""
+        """Return a :class:`FolderPolicy` for each folder that has a policy, sorted by path."""
         found: list[FolderPolicy] = []
         after, more = 0, True
         while more:
@@ -66,65 +73,81 @@ class Supervision:
             page = await self.context.session.call(request, head_pb2.Policies)
             for one in page.policies:
                 after = one.folder
-                if one.path:  # else it is in the trash
+                if one.path:  # a folder without a path is in the trash
                     found.append(FolderPolicy.from_wire(one))
             more = page.more
         return sorted(found, key=lambda one: one.path)
 
-    # Who may do what
+    # Permissions
 
     async def grant(self, who: str, level: str, path: AnyPath) -> None:
-        """Let somebody do something in a folder and all below it, in place of what he was granted
-        at this folder before. Where nothing is granted yet, for operators.
+        """Grant a permission on a folder and everything below it.
 
-        :param who: the name in a certificate, or a key's; ``*`` is everybody.
-        :param level: ``read``, ``add`` (new files and folders, but no change of what is there),
-            ``change`` or ``manage`` (grant rights to others); each includes those before it.
-        :raises NotPermitted: where the caller may not manage the folder.
+        The grant replaces the user's previous grant on this folder. The grid's first grant requires
+        an operator certificate. For example::
+
+            await client.grant("bob", "read", "/lab")
+
+        :param who: the name of a certificate or an access key, or ``*`` for all users.
+        :param level: ``read``, ``add`` (create files and folders, but not change existing ones),
+            ``change`` or ``manage`` (grant permissions to others). Each includes the levels before
+            it.
+        :param path: the folder.
+        :raises NotPermitted: if the caller may not manage the folder.
+        :raises InvalidRequest: if the level is unknown.
         """
         await set_grant(self.context.session, who, right_of(level), normal(path))
 
     async def revoke_grant(self, who: str, path: AnyPath) -> None:
-        """Take away what was granted to somebody at this folder.
+        """Remove a user's grant on a folder.
 
-        :raises NoSuchPath: where that is nothing.
+        :param who: the name of a certificate or an access key, or ``*`` for all users.
+        :param path: the folder on which the grant was made.
+        :raises NoSuchPath: if there is no such grant.
         """
         await set_grant(self.context.session, who, Right.NONE, normal(path))
 
     async def grants(self, path: AnyPath = "/") -> list[Grant]:
-        """The grants that hold at a path or below it: the caller's own, and where he may manage a
-        folder those of others."""
+        """Return the grants that apply at or below a path, sorted by path and name.
+
+        :param path: the grid path.
+        :returns: a :class:`Grant` for each of the caller's own grants, and for those of other users
+            in folders that the caller may manage.
+        """
         return await list_grants(self.context.session, findable(path))
 
-    # Links for people without an account
+    # Share links
 
     async def share(
         self, path: AnyPath, *, expires_seconds: float = WEEK_SECONDS, upload: bool = False
     ) -> Share:
-        """Make a link by which anybody can read a file, or a folder with all below it.
+        """Create a share link to a file or folder, for people without an account.
 
-        It opens no more than the caller may do there, now and later. It leads to the latest version
-        of a file, and follows what is renamed.
+        The link never allows more than its creator is currently permitted. It serves the latest
+        version of a file and follows renames.
 
-        :param upload: to a folder: let people add files instead, and see nothing of it.
-        :returns: with :attr:`.Share.link`, which is told this once.
-        :raises NotPermitted: where the caller may not manage the folder.
+        :param path: the file or folder to share.
+        :param expires_seconds: the lifetime of the link; one week by default.
+        :param upload: let people add files to the folder instead, without seeing its contents.
+        :returns: a :class:`Share`. Its :attr:`~Share.link` cannot be retrieved again later.
+        :raises NotPermitted: if the caller may not manage the folder.
         """
         session = self.context.session
         return await share(session, normal(path), lasts_seconds=expires_seconds, upload=upload)
 
     async def shares(self) -> list[Share]:
-        """The links that the caller made, or can end, and that have not ended."""
+        """Return a :class:`Share` for each active link that the caller created or may revoke."""
         return await list_shares(self.context.session)
 
     async def remove_share(self, share_id: str) -> None:
-        """Let a link open nothing any more, by its :attr:`.Share.id`.
+        """Revoke a share link.
 
-        :raises NoSuchPath: where there is none that the caller may end.
+        :param share_id: the :attr:`Share.id` of the link.
+        :raises NoSuchPath: if there is no such link that the caller may revoke.
         """
         await remove_share(self.context.session, share_id)
 
-    # The grid
+    # Status and maintenance
 
     async def settings(self) -> GridSettings:
         """Return the grid-wide defaults. They come with the session, so this is usually free."""
@@ -143,7 +166,11 @@ class Supervision:
         await need(self.context.session, level)
 
     async def capacity(self, path: AnyPath = "/") -> Capacity:
-        """Return the total and free space for files in a folder, after replication and quotas."""
+        """Return the total and free space for files in a folder, after replication and quotas.
+
+        :param path: the folder whose policy and quotas apply.
+        :returns: a :class:`Capacity`.
+        """
         path, session = findable(path), self.context.session
         replication = (await session.opened()).replication
         status = await session.call(head_pb2.GetStatus(), head_pb2.Status)
@@ -155,20 +182,20 @@ class Supervision:
         return status.wall_ms / MILLISECONDS
 
     async def status(self) -> dict[str, Any]:
-        """The state of the grid, as `filegrid status --json` prints it."""
+        """Return the state of the grid, as `filegrid status --json` prints it."""
         session = self.context.session
         found = await session.call(head_pb2.GetStatus(), head_pb2.Status)
         for _ in range(LEADERLESS_TRIES):
             if found.leader:
                 break
-            # A head that was away for a moment says so. It soon hears who leads, or others know.
+            # A head that was briefly disconnected knows no leader yet; another head may.
             session.ask_another()
             await deferLater(session.runtime.clock, LEADERLESS_SECONDS)
             found = await session.call(head_pb2.GetStatus(), head_pb2.Status)
         return status_document(found)
 
     async def events(self) -> dict[str, Any]:
-        """What came to pass, the oldest first, as `filegrid events --json` prints it."""
+        """Return the grid's event log, oldest first, as `filegrid events --json` prints it."""
         found = await self.context.session.call(health_pb2.GetEvents(), health_pb2.Events)
         return {
             "events": [event_document(event) for event in found.events],
@@ -176,44 +203,56 @@ class Supervision:
         }
 
     async def hand_over(self, head: str) -> None:
-        """Let the head of this name lead, once it has all of the log; for operators.
+        """Transfer leadership to a head once it has the whole log. Requires an operator
+        certificate.
 
-        :raises InvalidRequest: where it cannot be reached, or has no vote.
-        :raises NotPermitted: where the certificate is not an operator's.
+        :param head: the name of the head.
+        :raises InvalidRequest: if the head is unreachable or is not a voting member.
+        :raises NotPermitted: if the caller is not an operator.
         """
         await self.context.session.call(replication_pb2.HandOver(head=head), Done)
 
     async def add_head(self, name: str, address: str) -> None:
-        """Let another head have a vote, once it can be reached and has caught up; for operators.
+        """Make a head a voting member once it is reachable and has caught up. Requires an operator
+        certificate.
 
-        :param address: HOST:PORT, where it listens.
-        :raises InvalidRequest: where there are too many heads.
+        :param name: the name of the head.
+        :param address: the HOST:PORT on which it listens.
+        :raises InvalidRequest: if the grid would have too many heads.
         """
         await self.context.session.call(values_pb2.AddHead(name=name, address=address), Done)
 
     async def remove_head(self, name: str) -> None:
-        """Let a head have no vote any more; where it leads, another one does first. For operators.
+        """Remove a head from the voting members. Requires an operator certificate.
 
-        :raises InvalidRequest: where there is none of this name, or it is the last.
+        If the head is the leader, leadership is transferred first.
+
+        :param name: the name of the head.
+        :raises InvalidRequest: if there is no such head, or it is the last one.
         """
         await self.context.session.call(values_pb2.RemoveHead(name=name), Done)
 
     async def backup(self, target: str | os.PathLike[str]) -> BackedUp:
-        """Copy the grid's metadata, as it is at one moment, into a local file; for operators.
+        """Write a consistent snapshot of the grid's metadata to a local file. Requires an operator
+        certificate.
 
-        The file appears whole and checked, or not at all. It includes the data of inline files that
-        have not been flushed to the chunk servers yet.
+        The file appears atomically, after it has been verified. It includes the data of inline
+        files that have not been flushed to the chunk servers yet.
 
-        :raises NotPermitted: where the certificate is not an operator's, or the file cannot be
-            written.
+        :param target: the local path to write.
+        :returns: a :class:`BackedUp` that describes the backup.
+        :raises NotPermitted: if the caller is not an operator, or the file cannot be written.
         """
         return await back_up(self.context, Path(target))
 
     async def discard_unknown(self, *, dry_run: bool = False) -> int:
-        """Let go of what is kept although no file names it: what was written before a restore, and
-        what was given up where that was very much at once. For operators.
+        """Delete chunks that no file references but that garbage collection holds back.
 
-        :returns: how many chunks that are.
+        These are chunks written before a restore, and abandoned chunks if very many appeared at
+        once. Requires an operator certificate.
+
+        :param dry_run: only count the chunks.
+        :returns: the number of such chunks.
         """
         request = backup_pb2.DiscardUnknown(dry_run=dry_run)
         return (await self.context.session.call(request, backup_pb2.UnknownChunks)).count
@@ -221,33 +260,42 @@ class Supervision:
     async def drain(
         self, *targets: str, undo: bool = False, dry_run: bool = False
     ) -> list[dict[str, Any]]:
-        """Chunk servers are to leave, which begins at once and goes on by itself; for operators.
+        """Start moving all data off chunk servers so that they can be removed.
 
-        :param targets: names of servers, and racks, written ``rack:dc1/r2``.
-        :param undo: they stay after all.
-        :param dry_run: only tell how it is, and what is in the way.
-        :returns: how it stands with each, as `filegrid drain --json` prints it.
-        :raises InvalidRequest: where a target means nobody.
+        The drain continues in the background. Requires an operator certificate.
+
+        :param targets: names of servers, or racks written as ``rack:dc1/r2``.
+        :param undo: cancel the drain.
+        :param dry_run: only report the progress and anything that blocks the drain.
+        :returns: the state of each server, as `filegrid drain --json` prints it.
+        :raises InvalidRequest: if a target matches no server.
         """
         request = head_pb2.Drain(targets=targets, undo=undo, dry_run=dry_run)
         answer = await self.context.session.call(request, head_pb2.DrainReports)
         return [drain_document(server) for server in answer.servers]
 
     async def balance(self) -> None:
-        """Make the chunk servers evenly full now; it goes on by itself, and
-        :meth:`status` shows how far it is. For operators."""
+        """Start rebalancing data so that the chunk servers are evenly full.
+
+        Rebalancing continues in the background, and :meth:`status` shows its progress. Requires an
+        operator certificate.
+        """
         await self.context.session.call(head_pb2.StartBalance(), Done)
 
     async def repair_now(self) -> None:
-        """Wait for no chunk server that vanished with others, or was stopped in good order; for
-        operators."""
+        """Start re-replication now, skipping the repair delay.
+
+        The delay applies to chunk servers that were shut down cleanly or failed together with
+        others. Requires an operator certificate.
+        """
         await self.context.session.call(head_pb2.RepairNow(), Done)
 
     async def what_if(self, *down: str) -> dict[str, Any]:
-        """What would be unreadable, on one replica or unwritable if these chunk servers, or racks
-        (``rack:dc1/r2``), were down, and how long repair would take; as `filegrid whatif --json`
-        prints it.
+        """Forecast the effect of losing chunk servers, without changing anything.
 
-        :raises InvalidRequest: where one of them means nobody.
+        :param down: names of servers, or racks written as ``rack:dc1/r2``.
+        :returns: the files that would be unreadable, unwritable or left with one replica, and the
+            estimated repair time, as `filegrid whatif --json` prints them.
+        :raises InvalidRequest: if a name matches no server.
         """
         return await forecast(self.context.session, down)

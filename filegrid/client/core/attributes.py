@@ -1,4 +1,4 @@
-"""What this machine knows of a file beside its bytes, as the grid keeps it."""
+"""Build the attributes that the grid stores with a file: mode, times, type and metadata."""
 
 from __future__ import annotations
 
@@ -12,16 +12,19 @@ from filegrid.model import check_metadata
 from filegrid.protocol.wire.values_pb2 import Attributes
 
 PERMISSION_BITS = 0o777
-"""Those above them would let a file run as its owner, wherever it is downloaded."""
+"""The mode bits that are stored. Higher bits, such as setuid, are unsafe on downloaded files."""
 
 MAX_NS = 2**63
-"""The wire ends here, in the year 2262; file systems go on."""
+"""The limit of timestamps on the wire, in the year 2262. File systems allow later ones."""
 
-NOT_KEPT = "permissions and times are not kept before all heads run a release that knows them"
+NOT_KEPT = "permissions and times were not stored because not all heads support them yet"
 
 
 def of_local(info: os.stat_result, link: bytes = b"") -> Attributes:
-    """:param link: where it leads, if it is one: those have no permissions of their own."""
+    """Return the attributes of a local file.
+
+    :param link: the target, if the file is a symbolic link. Links have no permission bits.
+    """
     attributes = Attributes(link=link)
     if not link:
         attributes.mode = info.st_mode & PERMISSION_BITS
@@ -66,9 +69,9 @@ def updated(
 def of_words(
     path: AnyPath, content_type: str | None, metadata: Mapping[str, str] | None
 ) -> Attributes | None:
-    """What is said of a file in words; None where both are None.
+    """Return attributes with a content type and metadata, or None if both are None.
 
-    :raises InvalidRequest: where the heads would refuse it, before any byte is sent.
+    :raises InvalidRequest: if the heads would reject them, so that no data is sent in vain.
     """
     if content_type is None and metadata is None:
         return None

@@ -1,8 +1,8 @@
-"""The time of a client: that in which its process ran.
+"""A clock that stops while the client's process is suspended.
 
-A laptop is closed, a terminal stops its job, and all deadlines pass at once: the caller would hear
-of a silence that was its own. So what the client waits for is measured in time that stands still
-meanwhile, and it goes on where it was.
+When a laptop sleeps or a shell stops the job, all deadlines would expire at once and the grid would
+be blamed for the silence. Timeouts are therefore measured in running time, and operations continue
+after the process resumes.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
 
 TICK_SECONDS = 1.0
-"""How much of a sleep may count as time awake."""
+"""The tick interval, which is also the most suspended time that can count as running time."""
 
 MAX_LATE_SECONDS = 1.0
-"""Later than this no tick comes where the process runs, but for a reactor that was blocked."""
+"""A tick that is later than this means that the process was suspended or the reactor blocked."""
 
 
 @implementer(IReactorTime)
 class AwakeClock:
-    """Another clock, without the time in which nobody looked at it.
+    """A wrapper around a clock that excludes the time during which the process was suspended.
 
-    :param clock: shows all time; the timers are its own.
+    :param clock: the real clock, which also runs the timers.
     """
 
     def __init__(self, clock: IReactorTime) -> None:
@@ -36,7 +36,7 @@ class AwakeClock:
         self._ticking: IDelayedCall | None = None
 
     def start(self) -> None:
-        """Begin to notice sleep."""
+        """Start detecting suspensions."""
         self._tick_at = self._clock.seconds() + TICK_SECONDS
         self._ticking = self._clock.callLater(TICK_SECONDS, self._tick)
 
@@ -72,7 +72,7 @@ class AwakeClock:
         self.start()
 
     def _wake(self, now: float) -> None:
-        """Nobody looked since the last tick was due: put off all that has come due meanwhile."""
+        """Postpone all timers by the duration of the suspension that has just ended."""
         slept_seconds = now - max(self._tick_at, self._seen_at)
         self._tick_at = now
         self._slept_seconds += slept_seconds

@@ -1,7 +1,7 @@
-"""What is asked for in one turn travels together.
+"""Combine the requests made in one reactor iteration into batches.
 
-One call costs the grid and us several times what one more thing in it does. Nobody waits longer for
-company: what is alone in its turn goes alone.
+A call costs several times as much as one more item in it. No request is delayed to fill a batch: a
+request that is alone in its iteration is sent alone.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Asked(Generic[T]):
-    """Something for which somebody waits, until the answer is called: by being cancelled, too."""
+    """A request whose caller waits until `answer` fires or is cancelled."""
 
     def __init__(self) -> None:
         self.answer: Deferred[T] = Deferred(lambda _: None)
@@ -42,12 +42,14 @@ A = TypeVar("A", bound=Asked[Any])
 
 
 class Batches(Generic[A]):
-    """Those that wait, and those that are on their way.
+    """A queue that sends pending requests in batches.
 
-    :param count: how many of these go together next, from the first on; one at least.
-    :param carry: answers all of them. What it raises is the answer of those that have none yet.
-    :param most_in_flight: batches at once; what comes meanwhile gathers for the next one.
-    :param eager: whether one goes at once, and alone, where nothing is on its way.
+    :param count: returns how many requests from the front of the queue form the next batch; at
+        least one.
+    :param carry: sends a batch and answers its requests. If it raises, the unanswered requests fail
+        with that error.
+    :param max_in_flight: the limit on concurrent batches. Further requests wait for the next batch.
+    :param eager: whether to send a request immediately, on its own, if nothing is in flight.
     """
 
     def __init__(
@@ -56,7 +58,7 @@ class Batches(Generic[A]):
         tasks: Tasks,
         count: Callable[[Sequence[A]], int],
         carry: Callable[[Sequence[A]], Awaitable[None]],
-        most_in_flight: float = math.inf,
+        max_in_flight: float = math.inf,
         *,
         eager: bool = False,
     ) -> None:
@@ -65,10 +67,10 @@ class Batches(Generic[A]):
         self._tasks = tasks
         self._count = count
         self._carry = carry
-        self._most_in_flight = most_in_flight
+        self._max_in_flight = max_in_flight
         self._waiting: deque[A] = deque()
         self._in_flight = 0
-        self._soon: IDelayedCall | None = None
+        self._dispatch_timer: IDelayedCall | None = None
         self._closed = False
 
     @property
@@ -77,45 +79,45 @@ class Batches(Generic[A]):
 
     def add(self, one: A) -> None:
         if self._closed:
-            one.fail(Unavailable("this client is closed", advice="connect again"))
+            one.fail(Unavailable("the client is closed", advice="connect again"))
             return
         self._waiting.append(one)
-        if self._eager and self._soon is None and not self._in_flight:
-            self._send_off()
+        if self._eager and self._dispatch_timer is None and not self._in_flight:
+            self._dispatch()
             return
-        if self._soon is None and self._in_flight < self._most_in_flight:
-            self._soon = self._clock.callLater(0, self._send_off)
+        if self._dispatch_timer is None and self._in_flight < self._max_in_flight:
+            self._dispatch_timer = self._clock.callLater(0, self._dispatch)
 
     def close(self) -> None:
-        """Nobody waits any more; what is under way ends with its tasks."""
+        """Fail the queued requests. Batches in flight end when their tasks are stopped."""
         self._closed = True
-        if self._soon is not None:
-            self._soon.cancel()
-            self._soon = None
+        if self._dispatch_timer is not None:
+            self._dispatch_timer.cancel()
+            self._dispatch_timer = None
         while self._waiting:
-            self._waiting.popleft().fail(Unavailable("this client was closed"))
+            self._waiting.popleft().fail(Unavailable("the client was closed"))
 
-    def _send_off(self) -> None:
-        self._soon = None
-        while self._waiting and self._in_flight < self._most_in_flight:
+    def _dispatch(self) -> None:
+        self._dispatch_timer = None
+        while self._waiting and self._in_flight < self._max_in_flight:
             together = [self._waiting.popleft() for _ in range(self._count(self._waiting))]
             batch = [one for one in together if not one.answer.called]
             if batch:
                 self._in_flight += 1
-                self._tasks.begin(self._bring(batch))
+                self._tasks.begin(self._send_batch(batch))
 
-    async def _bring(self, batch: Sequence[A]) -> None:
-        enter(combine(one.trace for one in batch))  # up to the end of this coroutine
+    async def _send_batch(self, batch: Sequence[A]) -> None:
+        enter(combine(one.trace for one in batch))  # applies until this coroutine ends
         try:
             await self._carry(batch)
         except CancelledError:
             for one in batch:
-                one.fail(Cancelled("this client was closed"))
+                one.fail(Cancelled("the client was closed"))
             raise
         except Exception as error:
             for one in batch:
                 one.fail(error)
         finally:
             self._in_flight -= 1
-            if self._soon is None and self._waiting:  # not at once: there may be thousands
-                self._soon = self._clock.callLater(0, self._send_off)
+            if self._dispatch_timer is None and self._waiting:  # deferred, to avoid deep recursion
+                self._dispatch_timer = self._clock.callLater(0, self._dispatch)

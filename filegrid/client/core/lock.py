@@ -1,4 +1,4 @@
-"""A lock for which thousands may wait."""
+"""A lock that supports thousands of waiters."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from twisted.internet.defer import DeferredLock
 
 
 class Turns(DeferredLock):
-    """Twisted's own lets the next one go on within the call by which one ends. Where all find what
-    they came for at once, a hundred of them lie deeper inside each other than Python goes, and then
-    the lock is held for ever. Here each has its turn once the one before it is through.
+    """A DeferredLock that wakes its waiters in a loop instead of recursively.
+
+    Twisted's lock resumes the next waiter inside `release`. If a hundred waiters each finish
+    without blocking, the recursion limit is exceeded and the lock stays held forever.
     """
 
     def __init__(self) -> None:
@@ -20,7 +21,7 @@ class Turns(DeferredLock):
     def release(self: Any) -> None:
         self._ended += 1
         if self._ended > 1:
-            return  # called by one whom the loop below lets go on
+            return  # a nested call from a waiter that the loop below resumed
         while self._ended:
             super().release()
             self._ended -= 1

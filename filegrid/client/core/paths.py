@@ -1,4 +1,4 @@
-"""Paths in the grid, as people write them."""
+"""Validate and normalize grid paths."""
 
 from __future__ import annotations
 
@@ -8,27 +8,29 @@ from typing import TypeAlias
 from filegrid.model import MAX_FOUND_PATH_BYTES, join_path, split_path
 
 AnyPath: TypeAlias = str | os.PathLike[str]
-"""An absolute path in the grid: text, or an object that stands for it, as pathlib's
-``PurePosixPath`` does."""
+"""An absolute grid path, as a string or a path-like object such as ``PurePosixPath``."""
 
 
 def text_of(path: AnyPath) -> str:
-    """:raises TypeError: for bytes, and for what is no path."""
+    """Return a path as a string.
+
+    :raises TypeError: if it is bytes or not a path.
+    """
     found = path if isinstance(path, str) else getattr(path, "__fspath__", lambda: path)()
     if not isinstance(found, str):
         kind = type(path).__name__
-        raise TypeError(f"a grid path is a str or an os.PathLike of one, not {kind}: {path!r}")
+        raise TypeError(f"a grid path must be a str or an os.PathLike of str, not {kind}: {path!r}")
     return found
 
 
 def normal(path: AnyPath) -> str:
-    """The one spelling of a grid path.
+    """Return the canonical form of a grid path.
 
-    :raises InvalidPath: where it is none.
+    :raises InvalidPath: if the path is malformed.
     """
     return join_path(split_path(text_of(path)))
 
 
 def findable(path: AnyPath) -> str:
-    """As :func:`normal`, of what is there already: it may lie deeper than anything can be made."""
+    """Return the canonical form of a path to look up, which may be longer than a new path."""
     return join_path(split_path(text_of(path), MAX_FOUND_PATH_BYTES))

@@ -1,4 +1,4 @@
-"""Answers of several servers, waited for together until it is decided what comes of them."""
+"""Collect the replies of several servers until the outcome is decided."""
 
 from __future__ import annotations
 
@@ -10,31 +10,32 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import GridError
 
-Asked = TypeVar("Asked")
+Key = TypeVar("Asked")
 Answer = TypeVar("Answer")
 Decided = TypeVar("Decided")
 
 
-class Answers(Generic[Asked, Answer, Decided]):
-    """Whoever derives from it says in :meth:`judge` when it is over.
+class Answers(Generic[Key, Answer, Decided]):
+    """A base class that waits for several replies; :meth:`judge` decides when to stop.
 
-    :ivar left: the answers that have not come; once it is over, they are for whoever takes them.
-    :ivar over: what was decided. It fails at once with what is no :class:`GridError`, which is a
-        bug; then, and where it is cancelled, what is left is cancelled.
-    :ivar timer: of the deriver, until it is over.
+    :ivar left: the outstanding replies. After the decision, the caller may take them over.
+    :ivar over: fires with the decision. It fails immediately on an error other than
+        :class:`GridError`, which is a bug. If it fails or is cancelled, the outstanding replies are
+        cancelled.
+    :ivar timer: a timer for the subclass to use, which is cancelled at the decision.
     """
 
     def __init__(self) -> None:
-        self.left: dict[Asked, Deferred[Answer]] = {}
+        self.left: dict[Key, Deferred[Answer]] = {}
         self.over: Deferred[Decided] = Deferred(lambda _: self.give_up())
         self.timer: IDelayedCall | None = None
 
-    def wait_for(self, asked: Asked, answer: Deferred[Answer]) -> None:
+    def wait_for(self, asked: Key, answer: Deferred[Answer]) -> None:
         self.left[asked] = answer
-        answer.addBoth(self._came, asked)
+        answer.addBoth(self._on_reply, asked)
 
-    def judge(self, asked: Asked, outcome: Answer | Failure) -> None:
-        """An answer came, or a failure with a :class:`GridError`."""
+    def judge(self, asked: Key, outcome: Answer | Failure) -> None:
+        """Handle one reply, or a failure that holds a :class:`GridError`."""
         raise NotImplementedError
 
     def end(self, decided: Decided) -> None:
@@ -46,16 +47,16 @@ class Answers(Generic[Asked, Answer, Decided]):
         self.over.errback(failure)
 
     def give_up(self) -> None:
-        """Wait for nobody any more."""
+        """Cancel the outstanding replies."""
         self._stop_timer()
         left, self.left = self.left, {}
         for answer in left.values():
             answer.addErrback(lambda _: None)
             answer.cancel()
 
-    def _came(self, outcome: Answer | Failure, asked: Asked) -> Answer | Failure | None:
+    def _on_reply(self, outcome: Answer | Failure, asked: Key) -> Answer | Failure | None:
         if self.over.called or asked not in self.left:
-            return outcome  # it is somebody else's, or nobody's
+            return outcome  # the reply was taken over or cancelled
         del self.left[asked]
         if isinstance(outcome, Failure) and not outcome.check(GridError):
             self.fail(outcome)

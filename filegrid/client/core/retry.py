@@ -1,4 +1,4 @@
-"""How long to go on trying, and how long to wait between two tries."""
+"""Retry budgets and backoff."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from filegrid.trace import part
 
 MIN_PAUSE_SECONDS = 0.05
 MAX_PAUSE_SECONDS = 0.1
-"""A new leader is found, and a chunk server that came back is used, within this time."""
+"""The longest backoff, so a new leader or a restarted chunk server is used within this time."""
 
 
 class Patience:
-    """Runs out when nothing has moved for `timeout_seconds`."""
+    """A retry budget that expires after `timeout_seconds` without progress."""
 
     def __init__(self, runtime: Runtime, timeout_seconds: float) -> None:
         self._runtime = runtime
@@ -22,12 +22,12 @@ class Patience:
         self.renew()
 
     def renew(self) -> None:
-        """Something moved: the whole time is left again."""
+        """Restore the full budget after progress."""
         self._deadline_at = self._runtime.clock.seconds() + self.timeout_seconds
         self._pause_seconds = MIN_PAUSE_SECONDS
 
     def extend(self, seconds: float) -> None:
-        """So much of the time that has gone does not count."""
+        """Extend the deadline by `seconds`."""
         self._deadline_at += seconds
 
     @property
@@ -35,18 +35,18 @@ class Patience:
         return max(0.0, self._deadline_at - self._runtime.clock.seconds())
 
     async def pause(self, at_least_seconds: float = 0.0) -> bool:
-        """Wait before the next try, each time longer; False where no time is left for one."""
+        """Sleep with exponential backoff, and return whether time is left for another attempt."""
         left = self.left_seconds
-        # Jitter, so that the clients of a head that comes back do not all ask at once.
+        # Add jitter, so that clients do not all retry at once when a head comes back.
         seconds = self._pause_seconds * self._runtime.random.uniform(0.5, 1.0)
         self._pause_seconds = min(self._pause_seconds * 2, MAX_PAUSE_SECONDS)
-        with part("before trying again"):
+        with part("retry backoff"):
             await deferLater(self._runtime.clock, min(left, max(seconds, at_least_seconds)))
         return self.left_seconds > MIN_PAUSE_SECONDS
 
 
 def in_vain(error: GridError) -> GridError:
-    """What a caller is told whose patience ended with this error."""
+    """Return the error to raise when a budget expires: Unavailable becomes DeadlineExceeded."""
     if not isinstance(error, Unavailable) or isinstance(error, DeadlineExceeded):
         return error
     return DeadlineExceeded(error.what, error.subject, advice=error.advice)

@@ -1,4 +1,4 @@
-"""Where blocking callers meet the reactor."""
+"""Run coroutines on a background reactor thread for blocking callers."""
 
 from __future__ import annotations
 
@@ -27,40 +27,40 @@ T = TypeVar("T")
 Work: TypeAlias = Callable[[], Coroutine[Deferred[Any], Any, T]]
 
 CANCEL_SECONDS = 5.0
-"""What Ctrl-C waits for at most, so that a cancelled operation can leave nothing behind."""
+"""The longest time that Ctrl-C waits for a cancelled operation to clean up."""
 
 
 _SILENT = logging.NullHandler()
 
 _starting = threading.Lock()
-"""Threads may connect for the first time at once."""
+"""Guards the start of the reactor, because several threads may connect at once."""
 
 
-def _start_anew() -> None:
-    """In a forked process: another thread of its parent may have held it."""
+def _reset_lock() -> None:
+    """Replace the lock in a forked child, because a thread of the parent may have held it."""
     global _starting
     _starting = threading.Lock()
 
 
-os.register_at_fork(after_in_child=_start_anew)
+os.register_at_fork(after_in_child=_reset_lock)
 
 
 class Runner(Protocol):
-    """Runs coroutines on the reactor, for callers that are not on it."""
+    """An interface that runs coroutines on the reactor for callers in other threads."""
 
     def run(self, work: Work[T]) -> T:
-        """The coroutine's result, or its error. One who is interrupted cancels it first."""
+        """Run a coroutine and return its result. Cancel it if the caller is interrupted."""
 
     def post(self, work: Work[None]) -> None:
-        """Run it some time; nobody waits, and errors are not told."""
+        """Schedule a coroutine without waiting for it, and ignore its errors."""
 
 
 class ReactorThread:
-    """The client's own reactor, in a thread of its own. It ends with the process, when all threads
-    that this waits for have done their work, and whoever asked to be told of it.
+    """A runner that uses the client's own reactor in a background thread.
 
-    There is one in each process. What is forked has no threads but the one that forked it: it gets
-    a reactor of its own when it connects, and cannot use what was connected before.
+    The reactor stops at process exit, after non-daemon threads have finished and later `atexit`
+    handlers have run. Each process has one. A forked child gets a new reactor when it connects, and
+    cannot use clients that were connected before the fork.
     """
 
     _latest: ClassVar[_Loop | None] = None
@@ -69,7 +69,7 @@ class ReactorThread:
         with _starting:
             if self._latest is None or self._latest.process != os.getpid():
                 if self._latest is None:
-                    _log_as_python_does()
+                    _route_twisted_log()
                 ReactorThread._latest = _Loop()
             assert self._latest is not None
             self._loop = self._latest
@@ -83,33 +83,33 @@ class ReactorThread:
         loop = self._loop
         if loop.process != os.getpid():
             raise Unavailable(
-                "this process was forked from the one that connected to the grid",
-                advice="connect again in this one",
+                "a client cannot be used after a fork",
+                advice="connect again in the child process",
             )
         if loop.thread is threading.current_thread():
             raise InvalidRequest(
-                "a blocking call in the client's own thread would wait for itself",
-                advice="make it in another thread",
+                "a blocking call from the client's reactor thread would deadlock",
+                advice="make the call from another thread",
             )
         result: Future[T] = Future()
         running: list[Deferred[T]] = []
 
         trace = self._tracer.begin()
 
-        async def whole() -> T:
+        async def traced_work() -> T:
             enter(trace)
             try:
-                return await work()  # which may raise before there is a coroutine
+                return await work()  # work() itself may raise
             finally:
                 trace.over = True
 
         def begin() -> None:
-            running.append(Deferred.fromCoroutine(whole()))
-            running[0].addBoth(tell)
+            running.append(Deferred.fromCoroutine(traced_work()))
+            running[0].addBoth(deliver)
 
-        def tell(outcome: T | Failure) -> None:
+        def deliver(outcome: T | Failure) -> None:
             if result.done():
-                return  # this process is ending
+                return  # the process is exiting
             if isinstance(outcome, Failure):
                 result.set_exception(outcome.value)
             else:
@@ -126,7 +126,7 @@ class ReactorThread:
             loop.reactor.callFromThread(begin)
             return result.result()
         except BaseException:
-            if not (result.done() or loop.has_ended):  # Ctrl-C, or what another signal raises
+            if not (result.done() or loop.has_ended):  # Ctrl-C or another signal
                 loop.reactor.callFromThread(cancel)
                 with suppress(Exception):
                     result.result(CANCEL_SECONDS)
@@ -146,7 +146,7 @@ class ReactorThread:
 class _Loop:
     """A reactor that runs until the process ends.
 
-    :ivar waiting: what other threads wait for.
+    :ivar waiting: the futures that other threads are waiting for.
     """
 
     def __init__(self) -> None:
@@ -156,7 +156,7 @@ class _Loop:
         self.waiting: set[Future[Any]] = set()
         self.has_ended = False
         self.reactor.addSystemEventTrigger("before", "shutdown", self._end)
-        # Python waits neither for it nor for those that it makes, but for what we register.
+        # Python does not wait for a daemon thread or its children, but it runs atexit handlers.
         self.thread = threading.Thread(target=self._run, name="filegrid", daemon=True)
         self.thread.start()
         atexit.register(self._stop)
@@ -170,7 +170,7 @@ class _Loop:
             self.thread.join()
 
     def _end(self) -> None:
-        """Nobody may wait for what does not come any more."""
+        """Fail all waiting callers, because their results will never arrive."""
         self.has_ended = True
         for result in list(self.waiting):
             if not result.done():
@@ -178,12 +178,14 @@ class _Loop:
 
 
 def _ending() -> Unavailable:
-    return Unavailable("this process is ending")
+    return Unavailable("the process is exiting")
 
 
-def _log_as_python_does() -> None:
-    """Twisted's log goes to `logging`; who sets up nothing there shall not see it on stderr, but
-    the warnings of the program itself, which Twisted would take into its log."""
+def _route_twisted_log() -> None:
+    """Send Twisted's log to `logging`, and keep it off stderr unless logging is configured.
+
+    The program's own warnings are still shown, although Twisted would normally capture them.
+    """
     logging.getLogger("twisted").addHandler(_SILENT)
     show = warnings.showwarning
     globalLogBeginner.beginLoggingTo([STDLibLogObserver()], redirectStandardIO=False)

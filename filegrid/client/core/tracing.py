@@ -1,5 +1,4 @@
-"""What is one request of a client, whatever it asks of heads and chunk servers: each of its verbs,
-or all that somebody does."""
+"""Give each client operation a trace id that covers its calls to heads and chunk servers."""
 
 from __future__ import annotations
 
@@ -14,27 +13,33 @@ from filegrid.trace import Trace, current, enter
 C = TypeVar("C", bound=type[Any])
 T = TypeVar("T")
 
-Verb = Callable[..., Coroutine[Any, Any, Any]]
+Operation = Callable[..., Coroutine[Any, Any, Any]]
 
 
 def traced(client: C) -> C:
-    """Let a class of clients give each of its verbs an id, also those that it inherits."""
+    """Decorate a client class so that each public coroutine method, even if inherited, is
+    traced.
+    """
     for name in dir(client):
-        verb = getattr(client, name)
-        if not name.startswith("_") and iscoroutinefunction(verb) and not hasattr(verb, "__self__"):
-            setattr(client, name, _traced(verb))
+        operation = getattr(client, name)
+        if (
+            not name.startswith("_")
+            and iscoroutinefunction(operation)
+            and not hasattr(operation, "__self__")
+        ):
+            setattr(client, name, _traced(operation))
     return client
 
 
-def _traced(verb: Verb) -> Verb:
-    @wraps(verb)
+def _traced(operation: Operation) -> Operation:
+    @wraps(operation)
     async def request(client: Any, *args: Any, **choices: Any) -> Any:
-        if current() is not None:  # it is a part of what somebody asked for
-            return await verb(client, *args, **choices)
+        if current() is not None:  # nested in an operation that is already traced
+            return await operation(client, *args, **choices)
         trace = client.context.runtime.tracer.begin()
-        enter(trace)  # which holds until it is over
+        enter(trace)  # applies until the trace is marked as over
         try:
-            return await verb(client, *args, **choices)
+            return await operation(client, *args, **choices)
         finally:
             trace.over = True
 
@@ -42,18 +47,18 @@ def _traced(verb: Verb) -> Verb:
 
 
 class TracedRunner:
-    """:class:`.Runner` of which all is one request."""
+    """A :class:`.Runner` that runs all work under one trace."""
 
     def __init__(self, runner: Runner, trace: Trace) -> None:
         self._runner = runner
         self._trace = trace
 
     def run(self, work: Work[T]) -> T:
-        async def whole() -> T:
+        async def traced_work() -> T:
             enter(self._trace)
             return await work()
 
-        return self._runner.run(whole)
+        return self._runner.run(traced_work)
 
     def post(self, work: Work[None]) -> None:
         self._runner.post(work)

@@ -1,4 +1,4 @@
-"""Work in flight: a bounded number of coroutines at a time."""
+"""Limit the number of coroutines in flight."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ from twisted.python.failure import Failure
 
 
 class Window:
-    """Runs coroutines, at most `limit` at a time; the first error ends them all.
+    """A task group that runs at most `limit` coroutines at a time; the first error cancels all.
 
-    As an asynchronous context manager it waits for all that was begun, and cancels it where the
-    body fails: nothing runs on behind the caller's back.
+    As an asynchronous context manager it waits for all tasks, and cancels them if the body fails,
+    so no task outlives the block.
     """
 
     def __init__(self, limit: int) -> None:
-        self._room = DeferredSemaphore(limit)
-        self._running: dict[Deferred[None], None] = {}  # in order: every run is alike
+        self._slots = DeferredSemaphore(limit)
+        self._running: dict[Deferred[None], None] = {}  # ordered, to be deterministic
         self._error: BaseException | None = None
         self._waiting: list[Deferred[None]] = []
 
     async def add(self, work: Coroutine[Deferred[Any], Any, None]) -> None:
-        """Begin `work` as soon as there is room for it.
+        """Start `work` as soon as a slot is free.
 
-        :raises Exception: the first error of what was begun before.
+        :raises Exception: the first error of an earlier task.
         """
         try:
-            await self._room.acquire()
+            await self._slots.acquire()
             if self._error is not None:
-                self._room.release()
+                self._slots.release()
                 raise self._error
         except BaseException:
             work.close()
@@ -41,31 +41,31 @@ class Window:
         task.addBoth(self._ended, task)
 
     async def join(self) -> None:
-        """Return once all that was begun has ended.
+        """Wait for all tasks.
 
-        :raises Exception: its first error.
+        :raises Exception: the first error of any task.
         """
         while self._running:
-            await self._change()
+            await self._next_completion()
         if self._error is not None:
             raise self._error
 
     async def settle(self) -> bool:
-        """Return once one more of what was begun has ended; False where all has.
+        """Wait for one more task to end, and return whether any are still running.
 
-        :raises Exception: its first error.
+        :raises Exception: the first error of any task.
         """
         if self._running:
-            await self._change()
+            await self._next_completion()
         if self._error is not None:
             raise self._error
         return bool(self._running)
 
     async def cancel(self) -> None:
-        """Cancel what runs, and return once it has ended."""
+        """Cancel the running tasks and wait for them to end."""
         self._cancel_running()
         while self._running:
-            await self._change()
+            await self._next_completion()
 
     async def __aenter__(self) -> Window:
         return self
@@ -82,7 +82,7 @@ class Window:
             except Exception:
                 await self.cancel()
                 raise
-        elif isinstance(error, Exception):  # not where the coroutine is only being forgotten
+        elif isinstance(error, Exception):  # not GeneratorExit, which forbids awaiting
             await self.cancel()
 
     def _ended(self, result: Failure | None, task: Deferred[None]) -> None:
@@ -93,13 +93,13 @@ class Window:
         waiting, self._waiting = self._waiting, []
         for waiter in waiting:
             waiter.callback(None)
-        self._room.release()
+        self._slots.release()
 
     def _cancel_running(self) -> None:
         for task in list(self._running):
             task.cancel()
 
-    async def _change(self) -> None:
+    async def _next_completion(self) -> None:
         waiter: Deferred[None] = Deferred(self._waiting.remove)
         self._waiting.append(waiter)
         await waiter

@@ -7,7 +7,7 @@ import errno
 import os
 import tempfile
 
-from filegrid.client.local.payload import SPOOL_BYTES, has_folder
+from filegrid.client.local.payload import SPOOL_BYTES, has_temp_folder
 from filegrid.errors import DiskFailed, NoSpace
 from filegrid.runtime import Bytes
 
@@ -26,7 +26,7 @@ class Scratch:
 
     def __init__(self) -> None:
         try:
-            if has_folder():
+            if has_temp_folder():
                 self._file = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
             else:
                 self._file = open(_memory_file(), "r+b", buffering=0)  # noqa: SIM115
@@ -94,6 +94,6 @@ def _failed(error: OSError) -> NoSpace | DiskFailed:
     kind = NoSpace if error.errno in (errno.ENOSPC, errno.EDQUOT) else DiskFailed
     return kind(
         f"cannot keep what was written until it is in the grid: {error.strerror}",
-        tempfile.gettempdir() if has_folder() else "memory",
+        tempfile.gettempdir() if has_temp_folder() else "memory",
         advice="make room there, or set TMPDIR",
     )

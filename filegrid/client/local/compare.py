@@ -1,4 +1,4 @@
-"""Whether a file of this machine has the bytes that a file of the grid has, without moving them."""
+"""Compare a local file with a grid file by digest, without transferring data."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ from filegrid.runtime import Runtime
 
 
 async def is_same(runtime: Runtime, local: Path | bytes, stat: Stat) -> bool:
-    """:param local: a file, or all that it holds.
-    :raises GridError: where it cannot be read, or changes meanwhile.
+    """Return whether local content has the same size and digest as a grid file.
+
+    :param local: the path of a local file, or its content.
+    :raises GridError: if the local file cannot be read or changes during the comparison.
     """
     if isinstance(local, bytes):
         if len(local) != stat.size:
@@ -34,9 +36,9 @@ async def is_same(runtime: Runtime, local: Path | bytes, stat: Stat) -> bool:
 async def local_digests(
     runtime: Runtime, source: LocalSource, chunk_bytes: int, end: int | None = None
 ) -> list[Digest]:
-    """Of the chunks that the file is cut into, or its bytes before `end`."""
+    """Return the digest of each chunk of a local file, or of its first `end` bytes."""
     size = source.size if end is None else min(end, source.size)
-    return [  # one call for each: nobody who gives up waits for more than a chunk
+    return [  # one call per chunk, so that cancelling waits for at most one chunk
         await runtime.threads.run(source.digest, start, min(chunk_bytes, size - start))
         for start in range(0, size, chunk_bytes)
     ]

@@ -1,7 +1,7 @@
-"""Files of this machine while they are being downloaded. Everything here blocks.
+"""Part files: the temporary local files of downloads in progress. All functions block.
 
-Each has a hidden name of its own beside the one that it is to get, and a lock while somebody writes
-to it: one without a lock was left behind.
+A part file has a unique hidden name next to its destination and is locked while a download writes
+to it. An unlocked part file has been abandoned.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from filegrid.model import BLOCK_BYTES
 from filegrid.runtime import Bytes
 
 MAX_NAME_BYTES = 200
-"""Of the name that such a file shares with its destination; longer ones pass NAME_MAX."""
+"""The most bytes of the destination's name in a part file's name, to stay within NAME_MAX."""
 
 TOKEN_LETTERS = 8
 
@@ -26,49 +26,51 @@ _ZEROS = bytes(BLOCK_BYTES)
 
 
 def partial_name(name: str, token: str) -> str:
-    """:param token: eight hexadecimal digits."""
+    """Return the name of a part file for the destination `name`.
+
+    :param token: eight hexadecimal digits.
+    """
     stem = os.fsencode(name)[:MAX_NAME_BYTES].decode("utf-8", "ignore")
     return f".{stem}.filegrid-part-{token}"
 
 
 def is_partial(name: str) -> bool:
-    """Whether nobody wants it stored, or downloaded."""
+    """Return whether `name` is that of a part file, which transfers skip."""
     return name.startswith(".") and _NAME.fullmatch(name) is not None
 
 
 def new_partial(path: Path, mode: int) -> int:
-    """A descriptor of a new file, which is ours."""
+    """Create and lock a part file, and return its descriptor."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     _lock(fd)
     return fd
 
 
 def old_partial(path: Path, access: int = os.O_RDWR) -> int | None:
-    """A descriptor of what is left of an earlier download; None where there is nothing, or somebody
-    is writing to it."""
+    """Open and lock an abandoned part file. Return None if it is missing or in use."""
     try:
         fd = os.open(path, access | os.O_CLOEXEC | os.O_NOFOLLOW)
     except OSError:
         return None
     if _lock(fd):
         with suppress(FileNotFoundError):
-            if os.path.samestat(os.fstat(fd), path.lstat()):  # else it has just got its name
+            if os.path.samestat(os.fstat(fd), path.lstat()):  # otherwise it was just renamed
                 return fd
     os.close(fd)
     return None
 
 
-def remove_left(path: Path) -> None:
-    """Remove what other downloads to the destination of the partial file `path` left behind."""
+def remove_abandoned_parts(path: Path) -> None:
+    """Remove the other abandoned part files that have the same destination as `path`."""
     found = _NAME.fullmatch(path.name)
     assert found is not None
     for name in os.listdir(path.parent):  # noqa: PTH208 - there may be a million
         other = _NAME.fullmatch(name) if name.startswith(found["of"]) else None
         if other is not None and other["of"] == found["of"] and name != path.name:
-            remove_if_left(path.with_name(name))
+            remove_if_abandoned(path.with_name(name))
 
 
-def remove_if_left(path: Path) -> None:
+def remove_if_abandoned(path: Path) -> None:
     """Remove a part file unless a download is writing to it."""
     with suppress(OSError):
         if path.is_symlink():  # the temporary name of a link, which cannot be locked
@@ -81,7 +83,7 @@ def remove_if_left(path: Path) -> None:
 
 
 def _lock(fd: int) -> bool:
-    """False where somebody has it, or the file system knows no locks."""
+    """Lock a file. Return False if it is locked already or the file system has no locks."""
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError:
@@ -90,12 +92,12 @@ def _lock(fd: int) -> bool:
 
 
 def without_holes(pieces: Sequence[Bytes], offset: int) -> Iterator[tuple[int, list[Bytes]]]:
-    """What has to be written of these, each with its offset: not blocks of nothing but zeros."""
+    """Yield the offset and data of each run that must be written, skipping blocks of zeros."""
     run: list[Bytes] = []
     start = offset
     for piece in pieces:
         view = memoryview(piece)
-        begun = 0  # of what is not in the run yet
+        begun = 0  # the start of the bytes not yet added to the run
         for at in range(0, len(view), BLOCK_BYTES):
             block = view[at : at + BLOCK_BYTES]
             if block[0] or block[-1] or block != _ZEROS[: len(block)]:

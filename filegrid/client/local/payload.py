@@ -1,4 +1,4 @@
-"""The bytes of one chunk before they are in the grid, readable again for every try."""
+"""Payloads: the data of one chunk during an upload, which can be reread for each retry."""
 
 from __future__ import annotations
 
@@ -14,35 +14,40 @@ from filegrid.hashing import ChunkHasher
 from filegrid.runtime import Bytes
 
 SPOOL_BYTES = 2 * 1024 * 1024
-"""Of one chunk of a stream in memory; the rest waits in a temporary file. An upload holds a few
-chunks at a time, and so some 8 MiB."""
+"""The most bytes of a streamed chunk that are kept in memory before it spills to a temporary file.
+An upload holds a few chunks at a time, so about 8 MiB.
+"""
 
 PART_BYTES = 16 * 1024 * 1024
-"""The same where uploads share a memory: the parts in which programs send large files mostly have 8
-or 16 MiB. A longer chunk goes to a file in any case."""
+"""The same limit when uploads share a memory budget. S3 clients usually send parts of 8 or 16 MiB.
+A larger chunk always spills to a file.
+"""
 
-WITHOUT_FOLDER_BYTES = 1024 * 1024 * 1024
-"""What uploads of strangers take of memory where there is no folder for files: an upload holds up
-to four chunks, mostly of 64 MiB."""
+MEMORY_FALLBACK_BYTES = 1024 * 1024 * 1024
+"""The memory limit for a bounded spool that has no temporary folder. An upload holds up to four
+chunks, usually of 64 MiB.
+"""
 
 PIECE_BYTES = 256 * 1024
-"""Of what is in memory. One buffer that grows would be copied again at each eighth of its size."""
+"""The size of each memory buffer. A single growing buffer would be copied whenever it grew by an
+eighth.
+"""
 
 HASHED_BYTES = 1024 * 1024
-"""Read at once to make a digest."""
+"""The read size for computing a digest."""
 
 
 def flat(data: Bytes) -> memoryview:
-    """The bytes of anything that has some, whatever its shape."""
+    """Return a one-dimensional byte view of any buffer."""
     view = memoryview(data)
-    # What is empty in more than one dimension cannot be cast.
+    # An empty multidimensional view cannot be cast.
     return view.cast("B") if view.nbytes else memoryview(b"")
 
 
 class Payload(Protocol):
-    """A chunk to be sent.
+    """The data of a chunk to be sent.
 
-    :ivar in_memory: whether reading blocks for no longer than a copy takes.
+    :ivar in_memory: whether a read takes no longer than a memory copy.
     """
 
     @property
@@ -52,14 +57,14 @@ class Payload(Protocol):
     def length(self) -> int: ...
 
     def read(self, offset: int, length: int) -> Bytes:
-        """Just these bytes; may block."""
+        """Return exactly this range. The call may block."""
 
     def release(self) -> None:
-        """It is in the grid, or given up."""
+        """Free the data once the chunk is stored or abandoned."""
 
 
 def hash_payload(payload: Payload) -> ChunkHasher:
-    """Blocks."""
+    """Hash a whole payload. The call blocks."""
     hasher = ChunkHasher()
     while hasher.length < payload.length:
         left = payload.length - hasher.length
@@ -68,7 +73,7 @@ def hash_payload(payload: Payload) -> ChunkHasher:
 
 
 class BytesPayload:
-    """A part of what the caller has in memory."""
+    """A payload that is a slice of the caller's buffer."""
 
     in_memory = True
 
@@ -84,7 +89,7 @@ class BytesPayload:
 
 
 class FilePayload:
-    """A part of a local file."""
+    """A payload that is a range of a local file."""
 
     in_memory = False
 
@@ -100,8 +105,8 @@ class FilePayload:
         pass
 
 
-def has_folder() -> bool:
-    """Whether there is one for temporary files: in a container all may be read-only."""
+def has_temp_folder() -> bool:
+    """Return whether a temporary folder is writable. In a read-only container none may be."""
     try:
         tempfile.gettempdir()
     except FileNotFoundError:
@@ -110,7 +115,7 @@ def has_folder() -> bool:
 
 
 class Spool:
-    """What the uploads of a client share while their chunks wait: memory, and room for files."""
+    """The memory and temporary file budget that the streamed uploads of a client share."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -119,13 +124,16 @@ class Spool:
         self._is_bounded = False
 
     def bound(self, memory_bytes: int) -> None:
-        """For uploads of strangers: all together have so much memory, half of it for chunks that
-        are short or have just begun, and their files half of what is free for such."""
+        """Limit the spool, for a server that uploads on behalf of untrusted clients.
+
+        All uploads share `memory_bytes`, half of which is reserved for chunks that are small or
+        have just started. Their files may use half of the free temporary space.
+        """
         self._spare_bytes, self._reserved_bytes = memory_bytes, memory_bytes / 2
         self._is_bounded = True
 
     def lend(self, held: int, count: int) -> bool:
-        """Whether a chunk that has `held` bytes of memory gets `count` more."""
+        """Try to reserve `count` more bytes of memory for a chunk that holds `held` bytes."""
         is_short = held + count <= SPOOL_BYTES
         if not is_short and not (self._is_bounded and held + count <= PART_BYTES):
             return False
@@ -141,33 +149,38 @@ class Spool:
             self._file_bytes -= file_bytes
 
     def add_to_files(self, count: int) -> None:
-        """:raises Busy: where files have as much already as they may."""
+        """Reserve `count` bytes of temporary file space.
+
+        :raises Busy: if the limit would be exceeded.
+        """
         with self._lock:
-            if self._is_bounded and count > self._file_room():
-                place = tempfile.gettempdir() if has_folder() else "memory, as TMPDIR is read-only"
+            if self._is_bounded and count > self._free_file_bytes():
+                place = (
+                    tempfile.gettempdir() if has_temp_folder() else "memory, as TMPDIR is read-only"
+                )
                 raise Busy(
-                    f"uploads that are under way have all that they may take of {place}",
-                    advice="try again when some have ended, or make room there",
+                    f"uploads in progress have reached their limit of buffer space in {place}",
+                    advice="try again when some have finished, or free up space there",
                 )
             self._file_bytes += count
 
-    def _file_room(self) -> float:
-        if not has_folder():
-            return WITHOUT_FOLDER_BYTES - self._file_bytes
+    def _free_file_bytes(self) -> float:
+        if not has_temp_folder():
+            return MEMORY_FALLBACK_BYTES - self._file_bytes
         return (shutil.disk_usage(tempfile.gettempdir()).free - self._file_bytes) / 2
 
 
 class SpooledPayload:
-    """A part of a stream, kept until it is in the grid.
+    """A payload that buffers streamed data until it is stored.
 
-    :ivar in_memory: until more comes than fits there.
+    :ivar in_memory: true until the data spills to a file.
     """
 
     def __init__(self, spool: Spool | None = None) -> None:
         self._shared = spool or Spool()
-        self._pieces: list[bytearray] = []  # in memory, of PIECE_BYTES but for the last
+        self._pieces: list[bytearray] = []  # each of PIECE_BYTES, except the last
         self._spool: IO[bytes] | None = None
-        self._reading = threading.Lock()  # each pipeline reads in a thread, and they share a place
+        self._reading = threading.Lock()  # pipeline threads share the file position
         self._memory_bytes = 0
         self._file_bytes = 0
         self._is_released = False
@@ -175,7 +188,7 @@ class SpooledPayload:
         self.length = 0
 
     def fits(self, count: int) -> bool:
-        """Whether so much more stays in memory; :meth:`append` blocks otherwise."""
+        """Try to reserve memory for `count` more bytes. If that fails, :meth:`append` blocks."""
         missing = self.length + count - self._memory_bytes
         if missing > 0 and self.in_memory:
             self.in_memory = self._shared.lend(self._memory_bytes, missing)
@@ -183,17 +196,20 @@ class SpooledPayload:
         return self.in_memory
 
     def append(self, data: Bytes) -> None:
-        """:raises Busy: where the files of all uploads have as much already as they may."""
+        """Add data to the payload.
+
+        :raises Busy: if the limit on temporary file space would be exceeded.
+        """
         with self._reading:
             if self._is_released:
-                return  # it was given up while a thread was on its way here
+                return  # the upload was aborted before this thread ran
             if self.fits(len(data)):
                 self._keep(memoryview(data))
             else:
                 self._claim_file(len(data))
-                if has_folder():
+                if has_temp_folder():
                     self._write(data)
-                else:  # memory is all there is
+                else:  # no temporary folder is writable
                     self._keep(memoryview(data))
                 self._shared.give_back(self._memory_bytes)
                 self._memory_bytes = 0
@@ -238,6 +254,6 @@ class SpooledPayload:
                 self._pieces.clear()
             self._spool.write(data)
         except OSError as error:
-            raise DiskFailed(f"cannot keep a chunk until it is sent: {error.strerror}",
-                             tempfile.gettempdir(), advice="make room there, or set TMPDIR",
+            raise DiskFailed(f"cannot buffer the upload in a temporary file: {error.strerror}",
+                             tempfile.gettempdir(), advice="free up space there, or set TMPDIR",
                              ) from error  # fmt: skip

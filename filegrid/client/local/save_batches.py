@@ -1,4 +1,4 @@
-"""Small files onto this machine: those that have come at the same time are written together."""
+"""Write small downloaded files to the local disk in batches."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
 from filegrid.runtime import Runtime
 
-MAX_TOGETHER = 64
-"""What comes while the disk syncs some gathers for the next time."""
+BATCH_SIZE = 64
+"""The batch size. Files that arrive while the disk is syncing wait for the next batch."""
 
 
 class _Save(Asked[bool]):
@@ -21,9 +21,9 @@ class _Save(Asked[bool]):
 
 
 class Saves:
-    """Of one download, of a file or a folder: where its disk hangs, no other waits for it.
+    """The write queue of one download, so that a hung disk does not block other downloads.
 
-    An asynchronous context manager: what is under way in the end fails.
+    As an asynchronous context manager it fails the pending writes on exit.
     """
 
     def __init__(self, runtime: Runtime) -> None:
@@ -32,15 +32,15 @@ class Saves:
         self._batches: Batches[_Save] = Batches(
             runtime.clock,
             self._tasks,
-            lambda waiting: min(len(waiting), MAX_TOGETHER),
+            lambda waiting: min(len(waiting), BATCH_SIZE),
             self._write,
             most_in_flight=1,
         )
 
     async def save(self, file: SmallFile) -> bool:
-        """Make a file; false where its path is a device or pipe, to which nothing was written.
+        """Write a file. Return False, without writing, if its path is a device or pipe.
 
-        :raises GridError: why it could not be made.
+        :raises GridError: if the file could not be written.
         """
         save = _Save(file)
         self._batches.add(save)

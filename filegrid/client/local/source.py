@@ -1,4 +1,4 @@
-"""Files of this machine as uploads read them. All of it blocks."""
+"""Read local files for uploads and detect concurrent changes. All functions block."""
 
 from __future__ import annotations
 
@@ -22,8 +22,9 @@ from filegrid.hashing import ChunkHasher
 from filegrid.model import Digest
 
 TICK_NS = 10_000_000
-"""For which a file that is changed again may keep its time: Linux looks at the clock 100 times a
-second at least."""
+"""The granularity of file timestamps: Linux updates its clock at least 100 times a second. A second
+change within one tick may leave the modification time unchanged.
+"""
 
 WITH_R = "upload it with -r"
 
@@ -31,15 +32,18 @@ T = TypeVar("T")
 
 
 class Whole(NamedTuple):
-    """A small file, read at once."""
+    """The content and status of a small file that was read in one call."""
 
     data: bytes
     info: os.stat_result
 
 
 def is_stream(path: Path) -> bool:
-    """Whether a device or pipe is there. Whoever opens one may have to wait for its other end: so
-    that is nothing for a thread that nobody can interrupt."""
+    """Return whether `path` is a device or pipe.
+
+    Opening one can block until the other end is opened, so it must not be done in a thread that
+    cannot be interrupted.
+    """
     try:
         mode = path.stat().st_mode
     except OSError:
@@ -48,28 +52,29 @@ def is_stream(path: Path) -> bool:
 
 
 def open_source(path: Path, *, is_file: bool = False) -> Whole | LocalSource | BinaryIO:
-    """What there is to upload: all of a small file, a larger file, or a stream.
+    """Open a path for upload as a loaded small file, a larger file or a stream.
 
-    :param is_file: whether it was one when its folder was listed: a pipe or device that has its
-        name by now is refused, as SourceChanged.
-    :raises IsAFolder: where it is one; and what :func:`local_errors` makes of OSErrors.
+    :param is_file: whether the path was a regular file when its folder was listed. If so, a pipe or
+        device raises SourceChanged.
+    :raises IsAFolder: if the path is a folder.
+    :raises GridError: for an OSError, as translated by :func:`local_errors`.
     """
     with local_errors(path):
         mode = path.stat().st_mode
         if stat.S_ISDIR(mode):
-            raise IsAFolder("local file: this is a folder", str(path), advice=WITH_R)
+            raise IsAFolder("the local path is a folder", str(path), advice=WITH_R)
         if not (stat.S_ISREG(mode) or is_file):
             return path.open("rb", buffering=0)
     source = LocalSource(path)
     if source.size > MAX_SMALL_FILE_BYTES:
         return source
-    if not source.size and source.is_longer():  # as in /proc: it does not say how long it is
+    if not source.size and source.is_longer():  # files in /proc report a size of 0
         source.close()
         return path.open("rb", buffering=0)
     try:
         data = source.read(0, source.size)
         if source.check_whole() and source.read(0, source.size) != data:
-            raise source.changed("it was changed during the upload")
+            raise source.changed("the file changed during the upload")
         return Whole(data, source.info)
     finally:
         source.close()
@@ -93,10 +98,10 @@ def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[lis
 
 
 def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:
-    """All of each file, or why it cannot be had; None for what is no small file."""
+    """Return the content or error of each file, or None if it is not a small file."""
     found: list[Whole | GridError | None] = []
     for path in paths:
-        if (whole := _read_still(path)) is not None:
+        if (whole := _read_unchanged(path)) is not None:
             found.append(whole)
             continue
         try:
@@ -112,13 +117,15 @@ def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:
     return found
 
 
-def _read_still(path: Path) -> Whole | None:
-    """All of a small file that nobody touches meanwhile, in few steps; None where there is more to
-    it, or something is wrong: :func:`open_source` looks closely."""
+def _read_unchanged(path: Path) -> Whole | None:
+    """Read a small, unchanging file with few system calls.
+
+    Return None in every other case, which :func:`open_source` then handles.
+    """
     try:
         fd = _open_file(path)
         try:
-            before = _look(fd)
+            before = _stable_stat(fd)
             if not stat.S_ISREG(before.st_mode) or not 0 < before.st_size <= MAX_SMALL_FILE_BYTES:
                 return None
             data = os.read(fd, before.st_size + 1)
@@ -131,11 +138,11 @@ def _read_still(path: Path) -> Whole | None:
     return Whole(data, info) if is_still and len(data) == info.st_size else None
 
 
-def _look(fd: int) -> os.stat_result:
-    """What the system says of a file, such that whatever is done to it later changes that.
+def _stable_stat(fd: int) -> os.stat_result:
+    """Return a file's status, waiting if needed so that any later write changes its mtime.
 
-    Git compares the contents of such files (its "racily clean" ones) later on; to wait for the end
-    of the tick costs less, and serves those as well who only know the time that the file had.
+    Git instead compares the content of such "racily clean" files later. Waiting for the end of the
+    tick is cheaper, and also helps tools that know only the modification time.
     """
     info = os.fstat(fd)
     left_ns = info.st_mtime_ns + TICK_NS - time.time_ns()
@@ -146,19 +153,18 @@ def _look(fd: int) -> os.stat_result:
 
 
 def _open_file(path: Path) -> int:
-    """A descriptor to read a file; of a pipe that has its name by now, without waiting for whoever
-    writes to that."""
+    """Open a file for reading, without blocking if it has been replaced by a pipe."""
     flags = os.O_RDONLY | os.O_CLOEXEC
     try:
         return os.open(path, flags | os.O_NONBLOCK)
-    except BlockingIOError:  # another program has a lease on the file, and now it has to end it
+    except BlockingIOError:  # wait for another program to release its lease
         return os.open(path, flags)
 
 
 class LocalSource:
-    """A regular file, as it was when it was opened.
+    """An open regular file that detects changes made after it was opened.
 
-    :ivar info: what the system said of it then.
+    :ivar info: the status of the file when it was opened.
     """
 
     def __init__(self, path: Path) -> None:
@@ -166,50 +172,50 @@ class LocalSource:
         with local_errors(path):
             self._fd = _open_file(path)
         self._lock = threading.Lock()
-        self.info = _look(self._fd)
+        self.info = _stable_stat(self._fd)
         self.size = self.info.st_size
         if not stat.S_ISREG(self.info.st_mode):
             self.close()
-            raise self.changed("it is no file any more")
+            raise self.changed("the path is no longer a regular file")
 
     def read(self, offset: int, length: int) -> bytes:
-        """Just these bytes.
+        """Return exactly this range.
 
-        :raises SourceChanged: once the file was changed other than by adding to it.
+        :raises SourceChanged: if the file has changed other than by growing.
         """
         with self._lock, local_errors(self.path):
             data = os.pread(self._fd, length, offset)
             while len(data) < length:
                 more = os.pread(self._fd, length - len(data), offset + len(data))
                 if not more:
-                    raise self.changed("it is shorter than it was")
+                    raise self.changed("the file was truncated during the upload")
                 data += more
             self._check(os.fstat(self._fd))
         return data
 
     def check_whole(self) -> bool:
-        """Whether it has grown: what it held before may have changed as well then.
+        """Return whether the file has grown, in which case earlier bytes may also have changed.
 
-        :raises SourceChanged: where the path names another file now, or one that was changed.
+        :raises SourceChanged: if the file was replaced or otherwise changed.
         """
         with self._lock, local_errors(self.path):
             self._check(self.path.stat())
         return self.is_longer()
 
     def digest(self, start: int, length: int) -> Digest:
-        """Of the chunk that these bytes are."""
+        """Return the chunk digest of this range."""
         hasher = ChunkHasher()
         for offset in range(start, start + length, STREAM_BYTES):
             hasher.update(self.read(offset, min(STREAM_BYTES, start + length - offset)))
         return hasher.digest()
 
     def is_longer(self) -> bool:
-        """Than it said when it was opened."""
+        """Return whether the file has data beyond the size that it had when it was opened."""
         with self._lock, local_errors(self.path):
             return bool(os.pread(self._fd, 1, self.size))
 
     def close(self) -> None:
-        # The lock keeps a read whose caller was cancelled from meeting another file's descriptor.
+        # The lock keeps a cancelled read from using the descriptor after it has been reused.
         with self._lock:
             if self._fd >= 0:
                 os.close(self._fd)
@@ -218,10 +224,10 @@ class LocalSource:
     def _check(self, now: os.stat_result) -> None:
         then = self.info
         is_same = (now.st_ino, now.st_dev) == (then.st_ino, then.st_dev)
-        has_grown = now.st_size > then.st_size  # as logs do
+        has_grown = now.st_size > then.st_size  # like a log file
         is_untouched = (now.st_size, now.st_mtime_ns) == (then.st_size, then.st_mtime_ns)
         if not is_same or not (has_grown or is_untouched):
-            raise self.changed("it was changed during the upload")
+            raise self.changed("the file changed during the upload")
 
     def changed(self, what: str) -> SourceChanged:
         return SourceChanged(what, str(self.path), advice="nothing was published; upload it again")

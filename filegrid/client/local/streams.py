@@ -1,4 +1,4 @@
-"""Files and streams of this machine: their errors, and their bytes in pieces."""
+"""Read and write local streams, and translate their errors."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from filegrid.errors import (
 )
 
 STREAM_BYTES = 1024 * 1024
-"""Taken at once from a file object."""
+"""The read size for file objects."""
 
 _BY_ERRNO: dict[int, type[GridError]] = {
     errno.ENOENT: NoSuchPath,
@@ -38,7 +38,7 @@ _BY_ERRNO: dict[int, type[GridError]] = {
 
 @contextmanager
 def local_errors(path: Path | str) -> Iterator[None]:
-    """Turn what the operating system says of a local file into errors of ours."""
+    """Translate an OSError about a local file into the matching GridError."""
     try:
         yield
     except GridError:
@@ -49,21 +49,21 @@ def local_errors(path: Path | str) -> Iterator[None]:
 
 
 def read_piece(stream: BinaryIO) -> bytes:
-    """Some of a file object; nothing at its end."""
+    """Read the next piece of a file object; it is empty at the end."""
     data = stream.read(STREAM_BYTES)
     if data is None:
-        raise InvalidRequest("a stream that does not block cannot be uploaded")
+        raise InvalidRequest("a non-blocking stream cannot be uploaded")
     if not isinstance(data, bytes):
-        raise TypeError(f"a binary stream is needed, and this one gives {type(data).__name__}")
+        raise TypeError(f"a binary stream is required, but this one returns {type(data).__name__}")
     return data
 
 
 def write_all(stream: BinaryIO, pieces: Iterable[memoryview]) -> None:
-    """All of these into a file object, which may take less at a time."""
+    """Write all pieces to a file object, handling short writes."""
     for piece in pieces:
         left = piece
         while left:
             written = stream.write(left)
             if written is None and isinstance(stream, io.RawIOBase):
-                raise BlockingIOError(errno.EAGAIN, "it takes nothing now")
-            left = left[written:] if written is not None else left[:0]  # who does not say takes all
+                raise BlockingIOError(errno.EAGAIN, "writing to the stream would block")
+            left = left[written:] if written is not None else left[:0]  # None means all

@@ -1,4 +1,4 @@
-"""Files of this machine as downloads write them, each whole or not at all. All of it blocks."""
+"""Write downloaded files atomically. All functions block."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from filegrid.client.local.partial_file import (
     new_partial,
     old_partial,
     partial_name,
-    remove_left,
+    remove_abandoned_parts,
     without_holes,
 )
 from filegrid.client.local.streams import STREAM_BYTES, local_errors
@@ -29,42 +29,42 @@ from filegrid.storage.disk import pwrite_all, start_writeback, sync_folder
 
 
 class Like(NamedTuple):
-    """What a downloaded file is to be like, beside its bytes.
+    """The attributes and options of a downloaded file.
 
-    :ivar mode: permission bits; None for those of any new file.
-    :ivar modified_ns: when it was changed; None for now.
-    :ivar resumes: eight hexadecimal digits that stand for its bytes, where it may go on with what
-        an earlier download of them left, and is to leave what it has itself.
-    :ivar is_twin: just so, as part of a folder that is to be the same: with all of the bits and the
-        time, and in place of a link, device or pipe that has the name. Otherwise the bits are those
-        that the user lets new files have, and what is there is written to.
+    :ivar mode: the permission bits; None for the default of a new file.
+    :ivar modified_ns: the modification time; None for now.
+    :ivar resumes: eight hexadecimal digits that identify the content. If set, the download resumes
+        from an earlier part file, and leaves its own if it is interrupted.
+    :ivar is_exact: whether to make an exact copy, as sync does: set the mode and time as given, and
+        replace a link, device or pipe at the path. Otherwise the umask applies, and the data is
+        written through the link, device or pipe.
     """
 
     mode: int | None = None
     modified_ns: int | None = None
-    is_twin: bool = False
+    is_exact: bool = False
     resumes: str = ""
 
 
-PLAIN = Like()
+DEFAULT_OPTIONS = Like()
 
 
 @dataclass(frozen=True, slots=True)
 class SmallFile:
-    """A file to be made; the fields are those of :func:`open_target`."""
+    """A small file to write. The other fields are the arguments of :func:`open_target`."""
 
     path: Path
     data: Bytes
     overwrite: bool
     token: str
-    like: Like = PLAIN
+    like: Like = DEFAULT_OPTIONS
 
 
 def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:
-    """Make these files, each whole or not at all.
+    """Write several files, each atomically.
 
-    :returns: for each why it could not be made, or whether it was: a device or pipe that is there
-        is left alone, since it takes bytes when it likes.
+    :returns: for each file its error, True if it was written, or False if the path is a device or
+        pipe, which could block.
     """
     begun = [_begin_small(file) for file in files]
     targets = [one for one in begun if isinstance(one, LocalTarget)]
@@ -77,7 +77,7 @@ def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:
 
 
 def _begin_small(file: SmallFile) -> LocalTarget | GridError | Literal[False]:
-    """False for a device or pipe."""
+    """Write a small file's data to its part file. Return False for a device or pipe."""
     try:
         target = LocalTarget(file.path, overwrite=file.overwrite, token=file.token, like=file.like)
         try:
@@ -93,10 +93,10 @@ def _begin_small(file: SmallFile) -> LocalTarget | GridError | Literal[False]:
 
 
 def publish(targets: Sequence[LocalTarget]) -> dict[LocalTarget, GridError]:
-    """Make the bytes of files durable and give them their names; which failed, and why.
+    """Make files durable under their final names, and return the errors of those that failed.
 
-    All bytes are on their way to the disk before the first are waited for, and each folder is
-    synced once: one after the other, each file would wait for the disk twice.
+    Writeback starts for all files before the first fsync, and each folder is synced once. Published
+    one by one, each file would wait for the disk twice.
     """
     failed: dict[LocalTarget, GridError] = {}
     synced: set[Path] = set()
@@ -118,9 +118,9 @@ def publish(targets: Sequence[LocalTarget]) -> dict[LocalTarget, GridError]:
 
 
 def open_target(
-    path: Path, *, overwrite: bool, token: str, like: Like = PLAIN
+    path: Path, *, overwrite: bool, token: str, like: Like = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
-    """Where a download goes: a file that is to appear, or a device or pipe that is there."""
+    """Open the destination of a download: a new file, or an existing device or pipe."""
     try:
         return LocalTarget(path, overwrite=overwrite, token=token, like=like)
     except _IsStreamError:
@@ -129,11 +129,11 @@ def open_target(
 
 
 class _IsStreamError(Exception):
-    """A device or pipe is there: it is written to, and not replaced."""
+    """The path is a device or pipe, which is written to rather than replaced."""
 
 
 def _existing(path: Path, *, follow: bool) -> tuple[Path, int | None]:
-    """As cp: what a symbolic link leads to; and its mode, where anything is there."""
+    """Return the path to write, following links as cp does, and its mode if it exists."""
     try:
         mode = path.lstat().st_mode
         if not stat.S_ISLNK(mode) or not follow:
@@ -147,19 +147,21 @@ def _existing(path: Path, *, follow: bool) -> tuple[Path, int | None]:
 def _resolved(path: Path) -> Path:
     try:
         return path.resolve()
-    except RuntimeError:  # a link that leads to itself, before Python 3.13
+    except RuntimeError:  # a symbolic link loop, before Python 3.13
         raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), str(path)) from None
 
 
 class LocalTarget:
-    """A file that appears whole under its name, or not at all; the old one stays until then.
+    """A local file that is written under a temporary name and then appears atomically.
 
-    :param overwrite: whether a file of that name may be replaced.
+    :param overwrite: whether an existing file may be replaced.
     :param token: makes the temporary name unique.
-    :ivar is_resumed: whether it may have some of its bytes already.
+    :ivar is_resumed: whether the file may contain data from an earlier download.
     """
 
-    def __init__(self, path: Path, *, overwrite: bool, token: str, like: Like = PLAIN) -> None:
+    def __init__(
+        self, path: Path, *, overwrite: bool, token: str, like: Like = DEFAULT_OPTIONS
+    ) -> None:
         self.path = path
         self._overwrite = overwrite
         self._like = like
@@ -167,13 +169,13 @@ class LocalTarget:
         self.is_resumed = False
         self._lock = threading.Lock()
         with local_errors(path):
-            self._file, mode = _existing(path, follow=not like.is_twin)
+            self._file, mode = _existing(path, follow=not like.is_exact)
             if mode is not None:
                 self._refuse(mode)
             self._temporary = self._file.parent / partial_name(path.name, like.resumes or token)
-            # Who may read the old file may read the new one, and nobody else.
+            # The new file keeps the permissions of the one that it replaces.
             final = mode & 0o777 if mode is not None and stat.S_ISREG(mode) else None
-            if like.is_twin and like.mode is not None:
+            if like.is_exact and like.mode is not None:
                 final = like.mode
             usual = 0o666 if like.mode is None else like.mode
             self._fd = self._open(token, usual if final is None else 0o600)
@@ -190,8 +192,8 @@ class LocalTarget:
             if left is not None:
                 self.is_resumed = True
                 return left
-            remove_left(self._temporary)
-            with suppress(FileExistsError):  # somebody else is writing to it
+            remove_abandoned_parts(self._temporary)
+            with suppress(FileExistsError):  # another download is writing to it
                 return new_partial(self._temporary, mode)
             self._temporary = self._file.parent / partial_name(self.path.name, token)
         return new_partial(self._temporary, mode)
@@ -199,10 +201,10 @@ class LocalTarget:
     def remove_abandoned(self) -> None:
         """Remove the part files that killed downloads to the same path left behind."""
         with suppress(OSError):  # a folder can be writable without being readable
-            remove_left(self._temporary)
+            remove_abandoned_parts(self._temporary)
 
     def digest(self, start: int, length: int) -> Digest:
-        """Of the chunk that is there so far."""
+        """Return the chunk digest of a range of the data written so far."""
         hasher = ChunkHasher()
         with local_errors(self.path):
             for at in range(start, start + length, STREAM_BYTES):
@@ -213,25 +215,25 @@ class LocalTarget:
         return hasher.digest()
 
     def write(self, pieces: Sequence[Bytes], offset: int) -> None:
-        """Nothing happens after :meth:`discard`: its caller may have been cancelled."""
+        """Write at `offset`. Do nothing after :meth:`discard`, which cancellation may cause."""
         with self._lock, local_errors(self.path):
             if self._fd < 0:
                 return
             self._size = max(self._size, offset + sum(map(len, pieces)))
-            if self.is_resumed or not self._like.is_twin:
+            if self.is_resumed or not self._like.is_exact:
                 pwrite_all(self._fd, pieces, offset)
                 return
             for start, run in without_holes(pieces, offset):
                 pwrite_all(self._fd, run, start)
 
     def publish(self) -> None:
-        """Make the bytes durable and give them their name."""
+        """Make the file durable under its final name."""
         for error in publish([self]).values():
             raise error
 
     @property
     def folder(self) -> Path:
-        """Where the name appears."""
+        """The folder in which the file will appear."""
         return self._file.parent
 
     def start_writeback(self) -> None:
@@ -242,12 +244,12 @@ class LocalTarget:
         with self._lock, local_errors(self.path):
             if os.fstat(self._fd).st_size < self._size:  # it ends with a hole
                 os.ftruncate(self._fd, self._size)
-            if self._like.is_twin and self._like.modified_ns is not None:
+            if self._like.is_exact and self._like.modified_ns is not None:
                 os.utime(self._fd, ns=(time.time_ns(), self._like.modified_ns))
             os.fsync(self._fd)
 
     def appear(self) -> None:
-        """Give the bytes their name, which is durable once the folder is synced."""
+        """Give the file its final name, which is durable once the folder is synced."""
         with self._lock, local_errors(self.path):
             if self._overwrite:
                 self._temporary.replace(self._file)
@@ -257,9 +259,9 @@ class LocalTarget:
             self._fd = -1
 
     def discard(self, *, keeps: bool = False) -> None:
-        """Leave nothing behind; nothing happens after :meth:`publish`.
+        """Close and remove the part file, unless it has been published.
 
-        :param keeps: leave what another download can go on with.
+        :param keeps: keep a part file from which another download can resume.
         """
         with self._lock:
             if self._fd >= 0:
@@ -270,26 +272,26 @@ class LocalTarget:
                 self._fd = -1
 
     def _link(self) -> None:
-        """Take the name only where it is free."""
+        """Give the file its final name only if that name does not exist."""
         try:
             os.link(self._temporary, self._file)
         except OSError as error:
             if error.errno not in (errno.EPERM, errno.EOPNOTSUPP, errno.ENOSYS):
                 raise
-            if os.path.lexists(self._file):  # a file system without links: the best that it can do
+            if os.path.lexists(self._file):  # without hard links, this check is racy
                 raise self._exists() from None
             self._temporary.replace(self._file)
         else:
             self._temporary.unlink()
 
     def _refuse(self, mode: int) -> None:
-        """:param mode: of what is there, where that must not be replaced."""
+        """Raise an error if the existing entry, which has this mode, must not be replaced."""
         if stat.S_ISDIR(mode):
-            raise IsAFolder("local file: this is a folder", str(self.path))
-        if not stat.S_ISREG(mode) and not self._like.is_twin:
+            raise IsAFolder("the local path is a folder", str(self.path))
+        if not stat.S_ISREG(mode) and not self._like.is_exact:
             raise _IsStreamError
         if not self._overwrite:
             raise self._exists()
 
     def _exists(self) -> AlreadyExists:
-        return AlreadyExists("local file: it exists already", str(self.path), advice=TO_REPLACE)
+        return AlreadyExists("the local file already exists", str(self.path), advice=TO_REPLACE)

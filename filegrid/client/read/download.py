@@ -11,7 +11,7 @@ from filegrid.client.core.window import Window
 from filegrid.client.local.partial_file import TOKEN_LETTERS
 from filegrid.client.local.save_batches import Saves
 from filegrid.client.local.streams import local_errors, write_all
-from filegrid.client.local.target import PLAIN, Like, LocalTarget, SmallFile, open_target
+from filegrid.client.local.target import DEFAULT_OPTIONS, Like, LocalTarget, SmallFile, open_target
 from filegrid.client.read.content import Content
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.model import BLOCK_BYTES, digest_over
@@ -38,7 +38,7 @@ async def to_path(
     *,
     overwrite: bool,
     moved: Moved,
-    is_twin: bool = False,
+    is_exact: bool = False,
     kept: Moved = lambda length: None,
 ) -> None:
     """Fetch all of `content` into the file `path`, which appears whole or not at all.
@@ -52,19 +52,19 @@ async def to_path(
     :raises GridError: why it could not be; the old file is as it was.
     """
     runtime = saves.runtime
-    like = Like(content.stat.mode, content.stat.dated_ns, is_twin)
+    like = Like(content.stat.mode, content.stat.dated_ns, is_exact)
     if content.stat.size <= SMALL_BYTES:
         data = await content.pread(0, content.stat.size)
         await _check(content)
         if await saves.save(SmallFile(path, data, overwrite, new_token(runtime), like)):
             moved(len(data))
             return
-    if is_twin and content.stat.chunk_count > 1:
+    if is_exact and content.stat.chunk_count > 1:
         like = like._replace(resumes=content.stat.digest[:TOKEN_LETTERS])
     target = await open_for(runtime, path, overwrite=overwrite, like=like)
     if isinstance(target, LocalTarget):
         try:
-            if not is_twin and content.stat.size >= CLEAN_UP_BYTES:
+            if not is_exact and content.stat.size >= CLEAN_UP_BYTES:
                 await runtime.threads.run(target.remove_abandoned)
             await _fill(runtime, content, target, moved, kept)
             await runtime.threads.run(target.publish)
@@ -81,7 +81,7 @@ async def to_path(
 
 
 async def open_for(
-    runtime: Runtime, path: Path, *, overwrite: bool, like: Like = PLAIN
+    runtime: Runtime, path: Path, *, overwrite: bool, like: Like = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
     """As :func:`open_target`; where nobody waits for it any more when it comes, nothing is left."""
     token = new_token(runtime)

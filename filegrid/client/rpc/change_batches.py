@@ -1,8 +1,8 @@
-"""Changes that travel as one call (:mod:`filegrid.client.core.batching`).
+"""Send several changes to the leader in one call (see :mod:`filegrid.client.core.batching`).
 
-Those that come to the head together become one group of its log: one sync, and one transaction, for
-all of them at every head. Each keeps its own identity and its own answer (R10): only the way is
-shared. Where that fails each goes on by itself, as if it had travelled alone.
+Changes that arrive together are committed as a group, with one sync and one transaction on each
+head. Each keeps its own idempotency key and its own result (R10). If the call fails, each change is
+retried individually.
 """
 
 from __future__ import annotations
@@ -25,29 +25,30 @@ from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
-MAX_TOGETHER = 32
-"""More saves little, and all who share a call wait for its last change: then head and client take
-turns instead of working side by side."""
+BATCH_SIZE = 32
+"""The batch size. Larger batches save little, and because all changes wait for the last one, the
+head and the client would alternate instead of working in parallel.
+"""
 
 MAX_CHANGES = 64
-"""What a head takes in one call."""
+"""The most changes that a head accepts in one call."""
 
 MAX_CHANGE_BYTES = 4096
-"""A longer one travels alone, unless it has contents."""
+"""The largest change that is batched, not counting its inline data."""
 
 MAX_BYTES = 256 * 1024
-"""Of all that travel together: far below the limit of a frame."""
+"""The size limit of a batch, well below the frame size limit."""
 
 _CHANGES = tag(head_pb2.ChangeMany.CHANGES_FIELD_NUMBER)
 _ONCE = tag(head_pb2.ChangeMany.Change.ONCE_FIELD_NUMBER)
 _KINDS = tags_by_type(head_pb2.ChangeMany.Change.DESCRIPTOR.oneofs_by_name["change"])
 
 Packed: TypeAlias = tuple[Written, wire.Once]
-"""A change as bytes, and its identity. It is written out once, however often it is sent."""
+"""A serialized change and its idempotency key. Retries reuse the serialized form."""
 
 
 def pack(request: Message, once: wire.Once) -> Packed | None:
-    """None where it has to travel alone."""
+    """Serialize a change for batching, or return None if it must be sent alone."""
     if request.DESCRIPTOR.full_name not in _KINDS:
         return None
     written = Written.of(request)
@@ -63,9 +64,9 @@ class _Change(Asked[Message]):
 
 
 class Bundles:
-    """Of one client.
+    """The batch queues for one client's changes, one for each connection to a head.
 
-    :param acting_for: of a gateway, the access key for which all of them are.
+    :param acting_for: the access key on whose behalf a gateway sends the changes.
     """
 
     def __init__(self, runtime: Runtime, acting_for: str = "") -> None:
@@ -75,7 +76,9 @@ class Bundles:
         self._tasks = Tasks("sending changes")
 
     def call(self, link: Link, packed: Packed, timeout_seconds: float) -> Deferred[Message]:
-        """As :meth:`Link.call`, with whatever else is asked for in this turn."""
+        """Send a change together with the others of this reactor iteration, and return its
+        reply.
+        """
         change = _Change(packed, timeout_seconds)
         self._of(link).add(change)
         return change.answer
@@ -87,9 +90,9 @@ class Bundles:
         numbers: Sequence[wire.Once],
         timeout_seconds: float,
     ) -> Sequence[Message | GridError]:
-        """As :meth:`call`, of some that are known to go together; `MAX_CHANGES` at most."""
+        """Send at most `MAX_CHANGES` changes in one call, and return the result of each."""
         changes = list(zip(map(Written.of, requests), numbers, strict=True))
-        return await _ask_all(link, self._acting_for, changes, timeout_seconds)
+        return await _call_batch(link, self._acting_for, changes, timeout_seconds)
 
     async def close(self) -> None:
         for batches in self._links.values():
@@ -104,22 +107,22 @@ class Bundles:
                 self._runtime.clock,
                 self._tasks,
                 _count,
-                partial(_ask, link, self._acting_for),
+                partial(_send, link, self._acting_for),
             )
         return batches
 
 
 def _count(waiting: Sequence[_Change]) -> int:
-    """How many go together, from the first on."""
+    """Return how many changes from the front of the queue form the next batch."""
     size = 0
     for count, one in enumerate(waiting):
         size += len(one.request.data)
-        if count == MAX_TOGETHER or (count and size > MAX_BYTES):
+        if count == BATCH_SIZE or (count and size > MAX_BYTES):
             return count
     return len(waiting)
 
 
-async def _ask(link: Link, acting_for: str, changes: Sequence[_Change]) -> None:
+async def _send(link: Link, acting_for: str, changes: Sequence[_Change]) -> None:
     if len(changes) == 1:
         (one,) = changes
         exchange = link.open(
@@ -127,13 +130,13 @@ async def _ask(link: Link, acting_for: str, changes: Sequence[_Change]) -> None:
             timeout_seconds=one.timeout_seconds,
             once=one.once,
             acting_for=acting_for,
-            at_once=True,  # it is all that this turn has
+            at_once=True,  # no other change was queued in this iteration
         )
         one.done(await exchange.answer)
         return
     timeout_seconds = min(one.timeout_seconds for one in changes)
     numbered = [(one.request, one.once) for one in changes]
-    outcomes = await _ask_all(link, acting_for, numbered, timeout_seconds)
+    outcomes = await _call_batch(link, acting_for, numbered, timeout_seconds)
     for one, outcome in zip(changes, outcomes, strict=True):
         if isinstance(outcome, GridError):
             one.fail(outcome)
@@ -141,8 +144,8 @@ async def _ask(link: Link, acting_for: str, changes: Sequence[_Change]) -> None:
             one.done(outcome)
 
 
-def _as_one(changes: Sequence[Packed]) -> Written:
-    """A ChangeMany of these. Their contents are copied once, and not into a message and out."""
+def _serialize_batch(changes: Sequence[Packed]) -> Written:
+    """Serialize a ChangeMany directly, so that inline data is copied only once."""
     pieces: list[bytes] = []
     for (kind, data), once in changes:
         number = once.SerializeToString()
@@ -151,17 +154,20 @@ def _as_one(changes: Sequence[Packed]) -> Written:
     return Written(head_pb2.ChangeMany.DESCRIPTOR, b"".join(pieces))
 
 
-async def _ask_all(
+async def _call_batch(
     link: Link,
     acting_for: str,
     changes: Sequence[Packed],
     timeout_seconds: float,
 ) -> Sequence[Message | GridError]:
     answer = await link.call(
-        _as_one(changes), head_pb2.Changed, timeout_seconds=timeout_seconds, acting_for=acting_for
+        _serialize_batch(changes),
+        head_pb2.Changed,
+        timeout_seconds=timeout_seconds,
+        acting_for=acting_for,
     )
     if len(answer.outcomes) != len(changes):
-        raise InvalidRequest("the head answered another number of changes than it was asked for")
+        raise InvalidRequest("the head returned the wrong number of results for a batch of changes")
     return [
         from_fault(one.fault)
         if one.HasField("fault")

@@ -1,4 +1,4 @@
-"""What heads of earlier releases would ignore: said only once all of them heed it."""
+"""Feature gates: send a new field only when every head supports it."""
 
 from __future__ import annotations
 
@@ -9,47 +9,53 @@ from filegrid.protocol.wire.head_pb2 import GetStatus, Status
 
 
 async def version_wanted(session: Session, version: int | None, path: str) -> int:
-    """A version that the path must have, as requests say it; 0 where nobody minds.
+    """Return the wire value of an `if_version` condition, which is 0 for no condition.
 
-    :param version: of :attr:`filegrid.client.stat.Stat.version`.
-    :raises UnsupportedVersion: where a head would not look at it; it says which.
+    :param version: the required :attr:`filegrid.client.stat.Stat.version`, or None.
+    :raises UnsupportedVersion: if a head would ignore the condition; the error names that head.
     """
     if version is None:
         return 0
     if version < 1:
-        raise InvalidRequest(f"no file has version {version}", path, advice="take Stat.version")
+        raise InvalidRequest(
+            f"{version} is not a valid file version", path, advice="use the value of Stat.version"
+        )
     await need(session, Level.RIGHTS)
     return version
 
 
 def gone_on(path: str) -> VersionConflict:
-    """What the head says of a path that has another version by now, or none."""
-    return VersionConflict("it was changed meanwhile", path, advice="look at it again")
+    """Return the error for a path whose version has changed or that no longer exists."""
+    return VersionConflict(
+        "changed concurrently, so the version no longer matches",
+        path,
+        advice="check the current version and try again",
+    )
 
 
 async def knows(session: Session, level: Level) -> bool:
-    """Whether all heads know a level of the log, also when they came to know it a moment ago."""
+    """Return whether all heads support a feature level, refreshing the cached level if not."""
     opened = await session.opened()
     return opened.log_level >= level or await session.renewed_level() >= level
 
 
 async def need(session: Session, level: Level) -> None:
-    """Wait for the heads to agree on a level that all of them know.
+    """Wait until the heads have agreed that all of them support a feature level.
 
-    :raises UnsupportedVersion: where one does not; it names that head.
+    :raises UnsupportedVersion: if a head does not support it; the error names that head.
     """
     patience = session.patience()
     while not await knows(session, level):
         status = await session.call(GetStatus(), Status, patience)
         for one in status.upgrade.waits_for:
             raise UnsupportedVersion(
-                f"this has to wait until all heads know it: {one.reason}",
+                f"this operation must be supported by all heads ({one.reason})",
                 one.head,
-                advice="upgrade it, or remove it from the grid",
+                advice="upgrade this head or remove it from the grid",
             )
-        leads_on = status.leader and status.upgrade.latest_level < level
-        if leads_on or not await patience.pause():
+        leader_is_old = status.leader and status.upgrade.latest_level < level
+        if leader_is_old or not await patience.pause():
             raise UnsupportedVersion(
-                "the leading head does not know this yet",
-                advice=f"upgrade the heads to release {RELEASES[LATEST]} or a later one",
+                "the leader runs a release that does not support this operation",
+                advice=f"upgrade the heads to release {RELEASES[LATEST]} or later",
             )

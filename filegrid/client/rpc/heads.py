@@ -1,4 +1,4 @@
-"""The heads of the grid: links to them, and which one to ask."""
+"""Connections to the heads, and leader discovery."""
 
 from __future__ import annotations
 
@@ -26,16 +26,16 @@ from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import Runtime
 from filegrid.trace import part
 
-LOOK_SECONDS = 0.25
-"""How often we look, while no link is up, whether the heads have turned us away."""
+POLL_SECONDS = 0.25
+"""How often to check whether the heads have rejected this client while no connection is up."""
 
-_TURNED_AWAY = (NotPermitted, WrongGrid, UnsupportedVersion)
+_REJECTIONS = (NotPermitted, WrongGrid, UnsupportedVersion)
 
 
 class Heads(NoService):
-    """Keeps a link to every head, and remembers which one answered last.
+    """The connections to all heads, ordered by which head is most likely to be the leader.
 
-    :ivar waits: calls under way whose answers may take long.
+    :ivar waits: the number of long polls in flight.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class Heads(NoService):
         self._runtime = runtime
         self.methods = methods_of(self)
         dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=self)
-        self._diallers = Diallers(dialler, addresses)  # the best one first
+        self._diallers = Diallers(dialler, addresses)  # the likely leader comes first
         self._diallers.learn(remembered_heads(runtime))
 
     def start(self) -> None:
@@ -58,7 +58,7 @@ class Heads(NoService):
         return ", ".join(str(dialler.address) for dialler in self._diallers)
 
     def away(self) -> list[str]:
-        """The heads that cannot be reached, and why."""
+        """Return the address and the connection error of each unreachable head."""
         return [
             f"{dialler.address}: {dialler.trouble.what}"
             for dialler in self._diallers
@@ -70,7 +70,7 @@ class Heads(NoService):
         return self._diallers.stopped
 
     def best(self) -> tuple[Address, Link] | None:
-        """A link that is up, to the head that is the likeliest to lead; None for none."""
+        """Return the connected head that is most likely to be the leader, or None."""
         if not self._diallers.stopped:
             for dialler in self._diallers:
                 if dialler.link is not None:
@@ -78,41 +78,43 @@ class Heads(NoService):
         return None
 
     async def link(self, patience: Patience) -> tuple[Address, Link]:
-        """As :meth:`best`, waiting for one.
+        """Wait for a connection, and return the connected head that is most likely to lead.
 
-        :raises Unavailable: when none comes up while the patience lasts.
-        :raises NotPermitted: where most heads turn us away; so WrongGrid, UnsupportedVersion.
+        :raises Unavailable: if no connection comes up within the retry budget.
+        :raises NotPermitted, WrongGrid, UnsupportedVersion: if most heads reject this client.
         """
         while True:
             if self._diallers.stopped:
-                raise Unavailable("this client is closed", advice="connect again")
+                raise Unavailable("the client is closed", advice="connect again")
             best = self.best()
             if best is not None:
                 return best
             troubles = [dialler.trouble for dialler in self._diallers]
-            turned_away = [trouble for trouble in troubles if isinstance(trouble, _TURNED_AWAY)]
-            if 2 * len(turned_away) > len(troubles):  # the others would say the same
-                raise turned_away[0]
+            rejections = [trouble for trouble in troubles if isinstance(trouble, _REJECTIONS)]
+            if 2 * len(rejections) > len(troubles):  # the other heads would reject it too
+                raise rejections[0]
             if not patience.left_seconds:
                 why = "; ".join(self.away())
                 raise DeadlineExceeded(
-                    f"no head can be reached ({why})", advice="is the grid running?"
+                    f"no head can be reached ({why})", advice="check that the grid is running"
                 )
-            with part("no head reached"):
-                await self._any_up(min(LOOK_SECONDS, patience.left_seconds))
+            with part("connecting to a head"):
+                await self._any_up(min(POLL_SECONDS, patience.left_seconds))
 
     def learn(self, address: Address, error: GridError) -> None:
-        """Asking the head at `address` came to this: ask another one next."""
-        best = self.best()  # those before it are down, and dialled again by themselves
+        """Record that a call to the head at `address` failed, so that another head is tried
+        next.
+        """
+        best = self.best()  # heads ahead of it are down and reconnect on their own
         if isinstance(error, NotLeader) and error.leader:
             leader = Address.parse(error.leader)
             self._diallers.learn([leader])
-            self._diallers.order(lambda one: one.address != leader)  # it comes first
-        elif best is not None and best[0] == address:  # or somebody else came to it first
-            self._diallers.order(lambda one: one.address == address)  # it comes last
+            self._diallers.order(lambda one: one.address != leader)  # move to the front
+        elif best is not None and best[0] == address:  # unless another call has moved it
+            self._diallers.order(lambda one: one.address == address)  # move to the back
 
     def add(self, addresses: Iterable[str]) -> None:
-        """Heads that were added to the grid since this client was configured."""
+        """Connect to heads that were added to the grid after this client was configured."""
         self._diallers.learn(map(Address.parse, addresses))
 
     @answers(HEADS, frame_pb2.CurrentHeads)

@@ -1,4 +1,4 @@
-"""Asking the heads for somebody with a key, as a gateway does."""
+"""Call the heads on behalf of an access key, as a gateway does."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from filegrid.client.rpc.session_state import OpenedSession
 
 
 class KeySession(Session):
-    """The links and the session of a client, for requests of one key; it costs next to nothing.
+    """A lightweight view of a client's session and connections for the requests of one key.
 
-    :param access_key: whose rights hold for what is asked here.
+    :param access_key: the key whose permissions apply to these requests.
     """
 
     def __init__(self, shared: Session, access_key: str) -> None:
@@ -22,7 +22,7 @@ class KeySession(Session):
         self._acting_for = access_key
 
     async def close(self) -> None:
-        """The session and the links stay."""
+        """Fail this key's pending changes, and leave the shared session and connections open."""
         await self._bundles.close()
 
     async def opened(self) -> OpenedSession:

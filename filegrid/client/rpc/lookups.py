@@ -1,4 +1,4 @@
-"""Looking at many paths, or opening many files, with one question."""
+"""Batch concurrent stat and open requests into single calls to the leader."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import ERROR_CODE_BUSY, Node
 
-MAX_TOGETHER = 64
-"""The head looks at all of them in one turn, in which it does nothing else."""
+BATCH_SIZE = 64
+"""The batch size. The head does no other work while it handles a batch."""
 
 
 OPEN_CHUNKS = 16
-"""Told with an opened file: a file with more chunks is worth another call."""
+"""The number of manifest entries returned when a file is opened. More need another call."""
 
 
 class _Path(Asked[Node]):
@@ -38,32 +38,32 @@ class _File(Asked[wire.OpenedFile]):
 
 
 class Lookups:
-    """Of one client."""
+    """The batch queues for one client's stat and open requests."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
-        self._tasks = Tasks("looking at paths")
+        self._tasks = Tasks("looking up paths")
         self._batches: Batches[_Path] = Batches(
             session.runtime.clock,
             self._tasks,
-            lambda waiting: min(len(waiting), MAX_TOGETHER),
-            self._ask,
+            lambda waiting: min(len(waiting), BATCH_SIZE),
+            self._stat,
         )
         self._files: Batches[_File] = Batches(
             session.runtime.clock,
             self._tasks,
-            lambda waiting: min(len(waiting), MAX_TOGETHER),
+            lambda waiting: min(len(waiting), BATCH_SIZE),
             self._open,
         )
 
     def find(self, path: str) -> Deferred[Node]:
-        """What has this path; fails as :meth:`Session.call` does, and with the head's answer."""
+        """Look up a path. The result fails with the errors of :meth:`Session.call`."""
         wanted = _Path(path)
         self._batches.add(wanted)
         return wanted.answer
 
     def open(self, path: str) -> Deferred[wire.OpenedFile]:
-        """As :meth:`find`, with where its bytes are, or with those of a short file."""
+        """Look up a file together with its first chunk locations or its inline data."""
         wanted = _File(path)
         self._files.add(wanted)
         return wanted.answer
@@ -73,7 +73,7 @@ class Lookups:
         self._files.close()
         await self._tasks.stop()
 
-    async def _ask(self, wanted: Sequence[_Path]) -> None:
+    async def _stat(self, wanted: Sequence[_Path]) -> None:
         if len(wanted) == 1:
             wanted[0].done(await self._session.call(wire.Stat(path=wanted[0].path), Node))
             return
@@ -91,9 +91,9 @@ class Lookups:
             return
         if self._session.knows(Level.INLINE):
             request = wire.OpenMany(files=[one.request for one in wanted])
-            with suppress(UnknownRequest):  # another head leads by now
+            with suppress(UnknownRequest):  # leadership moved to an older head
                 answer = await self._session.call(request, wire.OpenedFiles)
-                _hand_out(wanted, answer)
+                _deliver(wanted, answer)
         for one in wanted:
             if one.answer.called:
                 continue
@@ -106,8 +106,8 @@ class Lookups:
             wanted.fail(error)
 
 
-def _hand_out(wanted: Sequence[_File], answer: wire.OpenedFiles) -> None:
-    """To all for whom there is one: the others are asked for by themselves."""
+def _deliver(wanted: Sequence[_File], answer: wire.OpenedFiles) -> None:
+    """Deliver a batch's results. Requests left unanswered are retried individually."""
     for one, found in zip(wanted, answer.found, strict=True):
         if found.HasField("file"):
             one.done(found.file)

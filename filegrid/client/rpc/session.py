@@ -1,4 +1,4 @@
-"""Asking the heads: calls that are retried, and changes that are applied once."""
+"""Calls to the leader, with retries, and changes that are applied at most once."""
 
 from __future__ import annotations
 
@@ -36,47 +36,51 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
 FIRST_ATTEMPT_SECONDS = 1.5
-"""A head that does not answer for so long is not asked again before the others were: one that is
-cut off, or stopped, says nothing. No shorter than a new leader needs to come up."""
+"""The timeout of the first attempt, after which the other heads are tried. A partitioned or stopped
+head gives no reply at all. It is no shorter than a new leader needs to take over.
+"""
 
 ATTEMPT_SECONDS = 6.0
-"""What later attempts grow to, for a head that leads and is only slow."""
+"""The limit to which the timeout of later attempts grows, for a leader that is merely slow."""
 
-GOODBYE_SECONDS = 2.0
-"""What closing waits for at most; a session that is left open runs out by itself."""
+CLOSE_SECONDS = 2.0
+"""The longest wait when closing. A session that is left open expires on its own."""
 
-KEEPS_PER_LEASE = 3
-"""One renewal may fail, and the next, before the session is lost."""
+RENEWALS_PER_LEASE = 3
+"""The number of renewals per lease, so that a failed renewal does not lose the session."""
 
-GIVEN_UP_SECONDS = 10.0
-"""After which the heads are told at the latest of uploads that were given up: what those stored
-takes room, and keeps servers from being drained."""
+ABORT_REPORT_SECONDS = 10.0
+"""The longest delay before aborted uploads are reported to the heads. Their chunks take up space
+and block drains.
+"""
 
 WORK_BYTES = 16 * 1024
-"""Of a change: for each so many a head may take a second more, as to join thousands of files. To
-ask again would only add to its work. If it dies, or is cut off, the connection ends."""
+"""A large change, such as joining thousands of files, gets one more second for each this many
+bytes. A retry would only add to the head's work, and the connection closes if the head fails.
+"""
 
-MAX_WAITS = 256
-"""At once for what may take long to come: with all other calls they have to fit on one connection.
-Whoever comes above that asks every `TURN_SECONDS`."""
+MAX_LONG_POLLS = 256
+"""The limit on concurrent long polls, which share one connection with all other calls. Callers
+beyond the limit poll every `POLL_SECONDS`.
+"""
 
-TURN_SECONDS = 5.0
+POLL_SECONDS = 5.0
 
-SEE_STATUS = "see filegrid status"
+SEE_STATUS = "see 'filegrid status'"
 
 SESSION_ENDED = (OutcomeUnknown, InvalidRequest)
-"""What a head says of a session that it does not know."""
+"""The errors that a head returns for an unknown session."""
 
 _REFUSED = (Busy, NotLeader)
-"""Answers that say that the request was not even looked at."""
+"""The errors which guarantee that the request was not executed."""
 
 
 class Session:
-    """What a client asks of the heads, whichever of them leads.
+    """A client's session with the heads, which routes each request to the current leader.
 
     :param timeout_seconds: how long one operation waits for the grid.
-    :param elapsed_seconds: all time, where the clock leaves out that in which this process slept:
-        the heads go on meanwhile.
+    :param elapsed_seconds: returns the real time if the runtime's clock excludes suspensions,
+        because the lease keeps running at the heads.
     """
 
     def __init__(
@@ -96,21 +100,21 @@ class Session:
         self._current: OpenedSession | None = None
         self._opening = Tasks("opening a session")
         self._waiting: list[Deferred[None]] = []
-        self._tasks = Tasks("keeping the session")
-        self._telling = Tasks("telling of uploads that were given up")
+        self._tasks = Tasks("renewing the session")
+        self._abort_reports = Tasks("reporting aborted uploads")
 
     def start(self) -> None:
         self._heads.start()
 
     async def close(self) -> None:
-        """End the session, where a head can be told soon, and close the links."""
+        """Close the session if a head responds promptly, then close the connections."""
         await self._tasks.stop()
-        await self._telling.stop()
+        await self._abort_reports.stop()
         current, self._current = self._current, None
         if current is not None:
-            with suppress(GridError):  # it runs out by itself
+            with suppress(GridError):  # the session expires on its own
                 await self.change(
-                    wire.CloseSession(), Done, current, Patience(self.runtime, GOODBYE_SECONDS)
+                    wire.CloseSession(), Done, current, Patience(self.runtime, CLOSE_SECONDS)
                 )
         await self._bundles.close()
         await self._heads.stop()
@@ -120,21 +124,21 @@ class Session:
         return self._heads.stopped
 
     def out_of_reach(self) -> Unavailable | None:
-        """Why no head can be asked now; None where one can."""
+        """Return an error that explains why no head is reachable, or None if one is."""
         if self._heads.best() is not None:
             return None
         return Unavailable(f"no head can be reached ({'; '.join(self._heads.away())})")
 
     def knows(self, level: int) -> bool:
-        """Whether the head that is asked next is of a release that knows this level."""
+        """Return whether the head that will be called next supports a feature level."""
         best = self._heads.best()
         return best is not None and supported_level(best[1].peer_hello) >= level
 
     def ask_another(self) -> None:
-        """The head that was asked last seems to be behind: begin with another one."""
+        """Try another head next, because the current one seems to be out of date."""
         best = self._heads.best()
         if best is not None:
-            self._heads.learn(best[0], Unavailable("it knows of no leader"))
+            self._heads.learn(best[0], Unavailable("the head does not know the current leader"))
 
     def patience(self) -> Patience:
         return Patience(self.runtime, self.timeout_seconds)
@@ -142,12 +146,12 @@ class Session:
     async def call(
         self, request: Message, answer: type[Answer], patience: Patience | None = None
     ) -> Answer:
-        """Ask for something that changes nothing, or that may be done twice.
+        """Send a read-only or idempotent request, retrying as needed.
 
-        :raises Unavailable: when no head served it while the patience lasted.
-        :raises GridError: the head's answer.
+        :raises Unavailable: if no head served it within the retry budget.
+        :raises GridError: if the head returned an error.
         """
-        return await self._ask(request, answer, patience or self.patience(), None)
+        return await self._send(request, answer, patience or self.patience(), None)
 
     async def change(
         self,
@@ -158,21 +162,22 @@ class Session:
         *,
         gives_way: bool = False,
     ) -> Answer:
-        """Ask for a change; it is applied once at most, however often it is sent (R10).
+        """Send a change, which is applied at most once however often it is retried (R10).
 
-        :param gives_way: whether to raise Busy, rather than to wait, where no head took it.
-        :raises OutcomeUnknown: when it was sent and no answer came while the patience lasted.
-        :raises Unavailable: when it surely reached no head.
-        :raises GridError: the head's answer.
+        :param fail_if_busy: raise Busy instead of waiting, provided that no head has accepted the
+            change.
+        :raises OutcomeUnknown: if it was sent and no reply arrived within the retry budget.
+        :raises Unavailable: if it certainly reached no head.
+        :raises GridError: if the head returned an error.
         """
         patience = patience or self.patience()
         session = session or await self.opened()
         once = session.once()
         try:
-            return await self._ask(request, answer, patience, once, gives_way)
+            return await self._send(request, answer, patience, once, gives_way)
         except OutcomeUnknown:
-            # The head may not know the session, or have been too slow: the next change asks first.
-            # Uploads that are under way need it, as long as it lives.
+            # Either the session has expired or the head was slow, so renew it before the next
+            # change. Do not drop it: uploads in flight need it while it is valid.
             session.kept_at = -math.inf
             raise
         finally:
@@ -181,26 +186,29 @@ class Session:
     async def change_together(
         self, requests: Sequence[Message], answer: type[Answer], session: OpenedSession
     ) -> list[Answer | GridError]:
-        """As :meth:`change` with `gives_way`, of some that go as one call; each has its outcome.
+        """Send several changes in one call, and return the result or error of each.
 
-        Where that fails each goes on by itself, under the number that it has.
+        Busy is returned without waiting. If the call fails, each change is retried individually
+        under its original sequence number.
         """
         patience = self.patience()
         numbers = [session.once() for _ in requests]
         found: list[Answer | GridError] = []
 
-        async def go_on(index: int, said: GridError) -> None:
-            doubtful = not isinstance(said, _REFUSED)
+        async def retry_alone(index: int, last_error: GridError) -> None:
+            maybe_applied = not isinstance(last_error, _REFUSED)
             request, once = requests[index], numbers[index]
             try:
-                found[index] = await self._ask(request, answer, patience, once, True, doubtful)
+                found[index] = await self._send(
+                    request, answer, patience, once, True, maybe_applied
+                )
             except GridError as error:
                 found[index] = error
 
         try:
-            found += await self._ask_together(requests, answer, numbers, patience)
+            found += await self._send_batch(requests, answer, numbers, patience)
             await gather(
-                go_on(index, one)
+                retry_alone(index, one)
                 for index, one in enumerate(found)
                 if isinstance(one, Unavailable) and not isinstance(one, Busy)
             )
@@ -208,11 +216,11 @@ class Session:
             for once in numbers:
                 session.answered(once)
         if any(isinstance(one, OutcomeUnknown) for one in found):
-            session.kept_at = -math.inf  # as in change
+            session.kept_at = -math.inf  # force a renewal before the next change
         return found
 
     async def opened(self) -> OpenedSession:
-        """The session for what is begun now; opened where there is none that lives."""
+        """Return the current session, renewing or opening it if necessary."""
         while self._current is None or self._is_stale(self._current):
             waiting: Deferred[None] = Deferred()
             self._waiting.append(waiting)
@@ -222,30 +230,31 @@ class Session:
         return self._current
 
     async def renewed_level(self) -> int:
-        """As :attr:`OpenedSession.log_level`, of this moment."""
+        """Renew the session and return the feature level that all heads now support."""
         session = await self.opened()
-        await self._keep(session)
+        await self._renew(session)
         return session.log_level
 
     def forget(self, session: OpenedSession) -> None:
-        """It has run out: the next operation opens another."""
+        """Drop an expired session, so that the next operation opens a new one."""
         if self._current is session:
             self._current = None
 
     def give_up(self, session: OpenedSession, content_id: bytes) -> None:
-        """Nobody will publish this upload any more."""
+        """Mark an upload as aborted, and schedule a report to the heads."""
         session.end_upload(content_id)
-        if not len(self._telling):
-            self._telling.begin(self._tell(session))
+        if not len(self._abort_reports):
+            self._abort_reports.begin(self._report_aborts(session))
 
     async def wait(self, request: Message, answer: type[Answer], seconds: float) -> Answer | None:
-        """Ask for what a head answers only once it has something to tell, or after `seconds`.
+        """Long-poll the current head, which replies when it has news or after `seconds`.
 
-        :returns: None where the head that was asked last does not say: :meth:`call` finds another.
-        :raises GridError: the head's answer.
+        :returns: the reply, or None if the poll was not served. Use :meth:`call` then, which finds
+            the leader.
+        :raises GridError: if the head returned an error.
         """
         best, pause_seconds = self._heads.best(), MAX_PAUSE_SECONDS
-        if best is not None and self._heads.waits < MAX_WAITS:
+        if best is not None and self._heads.waits < MAX_LONG_POLLS:
             self._heads.waits += 1
             try:
                 late_seconds = seconds + ATTEMPT_SECONDS
@@ -260,23 +269,23 @@ class Session:
             finally:
                 self._heads.waits -= 1
         elif best is not None:
-            pause_seconds = TURN_SECONDS
+            pause_seconds = POLL_SECONDS
         await deferLater(self.runtime.clock, pause_seconds)
         return None
 
-    # The session's life.
+    # Session lifecycle
 
-    async def _tell(self, session: OpenedSession) -> None:
-        await deferLater(self.runtime.clock, GIVEN_UP_SECONDS)
+    async def _report_aborts(self, session: OpenedSession) -> None:
+        await deferLater(self.runtime.clock, ABORT_REPORT_SECONDS)
         if self._current is session:
-            with suppress(GridError):  # the next renewal tells as well
-                await self._keep(session)
+            with suppress(GridError):  # the next renewal also reports them
+                await self._renew(session)
 
     def _is_stale(self, session: OpenedSession) -> bool:
         return self._elapsed_seconds() - session.kept_at > session.lease_seconds
 
     async def _open_for_all(self) -> None:
-        """Once for everybody who waits: there may be hundreds, and all go on, or fail, together."""
+        """Open or renew the session once for all waiters, which succeed or fail together."""
         while self._waiting:
             outcome: Failure | None = None
             try:
@@ -290,11 +299,11 @@ class Session:
 
     async def _renew_or_open(self) -> None:
         if self._current is not None:
-            await self._keep(self._current)  # as after a sleep of this machine
+            await self._renew(self._current)  # for example after a suspension
         if self._current is None:
             self._current = await self._open()
             if not len(self._tasks):
-                self._tasks.begin(self._keep_on())
+                self._tasks.begin(self._renew_periodically())
 
     async def _open(self) -> OpenedSession:
         now = self._elapsed_seconds()
@@ -302,14 +311,14 @@ class Session:
         self._heads.add(opened.heads)
         return OpenedSession(opened, now)
 
-    async def _keep_on(self) -> None:
+    async def _renew_periodically(self) -> None:
         while (session := self._current) is not None:
-            await deferLater(self.runtime.clock, session.lease_seconds / KEEPS_PER_LEASE)
+            await deferLater(self.runtime.clock, session.lease_seconds / RENEWALS_PER_LEASE)
             if self._current is session:
-                with suppress(GridError):  # the next one may come through; if not, it is stale
-                    await self._keep(session)
+                with suppress(GridError):  # the next renewal may succeed
+                    await self._renew(session)
 
-    async def _keep(self, session: OpenedSession) -> None:
+    async def _renew(self, session: OpenedSession) -> None:
         now = self._elapsed_seconds()
         try:
             request = head_pb2.KeepSession(session=session.id, ended_below=session.ended_below)
@@ -322,18 +331,18 @@ class Session:
             session.log_level = max(session.log_level, kept.log_level)
             session.inline_bytes = kept.inline_bytes
 
-    # One request.
+    # Sending requests
 
-    async def _ask_together(
+    async def _send_batch(
         self,
         requests: Sequence[Message],
         answer: type[Answer],
         numbers: Sequence[wire.Once],
         patience: Patience,
     ) -> list[Answer | GridError]:
-        """Ask one head once; where it does not answer, that is the outcome of each."""
+        """Send a batch to one head, once. If the call fails, each change gets that error."""
         address, link = self._heads.best() or await self._heads.link(patience)
-        timeout_seconds = min(ATTEMPT_SECONDS, patience.left_seconds / 2)  # it has much to do
+        timeout_seconds = min(ATTEMPT_SECONDS, patience.left_seconds / 2)  # a batch takes longer
         try:
             found = await self._bundles.call_together(link, requests, numbers, timeout_seconds)
         except GridError as error:
@@ -345,17 +354,20 @@ class Session:
             one if isinstance(one, GridError) else expect(answer, one, link.peer) for one in found
         ]
 
-    async def _ask(
+    async def _send(
         self,
         request: Message,
         answer: type[Answer],
         patience: Patience,
         once: wire.Once | None,
         gives_way: bool = False,
-        doubtful: bool = False,
+        maybe_applied: bool = False,
     ) -> Answer:
-        """:param doubtful: whether a head may have taken the change."""
-        said: Unavailable | None = None  # by a head that may lead
+        """Send a request, retrying until it is answered or the budget expires.
+
+        :param maybe_applied: whether a head may already have accepted the change.
+        """
+        last_error: Unavailable | None = None  # the last error from a head that may be the leader
         attempt_seconds = FIRST_ATTEMPT_SECONDS
         packed = None if once is None else pack(request, once)
         is_long = once is not None and packed is None
@@ -364,9 +376,9 @@ class Session:
             try:
                 address, link = self._heads.best() or await self._heads.link(patience)
             except Unavailable as unreachable:
-                if not doubtful:
+                if not maybe_applied:
                     raise
-                raise self._given_up(request, unreachable, doubtful) from None
+                raise self._final_error(request, unreachable, maybe_applied) from None
             timeout_seconds = min(attempt_seconds, patience.left_seconds) + work_seconds
             asked_at = self.runtime.clock.seconds()
             try:
@@ -377,47 +389,50 @@ class Session:
                         timeout_seconds=timeout_seconds,
                         once=once,
                         acting_for=self._acting_for,
-                        at_once=True,  # what is asked for in one turn has come together already
+                        at_once=True,  # batching has already happened
                     )
                 found = await self._bundles.call(link, packed, timeout_seconds)
                 return expect(answer, found, link.peer)
-            except NoSpace as error:  # an earlier try may have been applied all the same
-                raise (self._given_up(request, error, doubtful) if doubtful else error) from None
+            except NoSpace as error:  # an earlier attempt may still have been applied
+                raise (
+                    self._final_error(request, error, maybe_applied) if maybe_applied else error
+                ) from None
             except Unavailable as error:  # it may succeed later, or at another head
-                if gives_way and not doubtful and isinstance(error, Busy):
+                if gives_way and not maybe_applied and isinstance(error, Busy):
                     raise
                 if once is not None and not isinstance(error, _REFUSED):
-                    doubtful = True
+                    maybe_applied = True
                 self._heads.learn(address, error)
                 waited_seconds = self.runtime.clock.seconds() - asked_at
                 worked_seconds = min(waited_seconds, work_seconds)
                 work_seconds -= worked_seconds
-                # A call lasts longer than it was given only where something moved on a slow way.
+                # A call outlasts its timeout only if data was flowing over a slow link.
                 patience.extend(worked_seconds + max(0.0, waited_seconds - timeout_seconds))
                 if isinstance(error, DeadlineExceeded):
                     attempt_seconds = min(2 * attempt_seconds, ATTEMPT_SECONDS)
                 if not isinstance(error, NotLeader):
-                    said = error
+                    last_error = error
                 if not await patience.pause(error.retry_after_seconds):
                     if isinstance(error, NotLeader) and error.leader:
-                        error = said or error  # what that leader said tells more
-                    raise self._given_up(request, error, doubtful) from None
+                        error = last_error or error  # the leader's own error is more useful
+                    raise self._final_error(request, error, maybe_applied) from None
 
-    def _given_up(self, request: Message, error: GridError, doubtful: bool) -> GridError:
-        if doubtful:
+    def _final_error(self, request: Message, error: GridError, maybe_applied: bool) -> GridError:
+        if maybe_applied:
             subject = getattr(request, "path", "") or getattr(request, "source", "")
             return OutcomeUnknown(
-                f"no answer came to the change; it may have been applied ({error})",
+                "the change was sent but not acknowledged, so it may or may not have been "
+                f"applied ({error})",
                 subject,
-                advice="look before trying again",
+                advice="check the current state before trying again",
             )
         if isinstance(error, NotLeader):
             away = "; ".join(self._heads.away())
             return DeadlineExceeded(
-                f"no head leads: nothing can be read or changed before one does"
-                f" ({away or error.what})",
-                advice="a majority of the heads has to run, with their data: start those that do"
-                " not, and see 'filegrid status'",
+                "the grid has no leader, so files cannot be read or changed "
+                f"({away or error.what})",
+                advice="a majority of the heads must be running with their data; start the "
+                "missing heads and see 'filegrid status'",
             )
         if isinstance(error, DeadlineExceeded):
             return DeadlineExceeded("no head answered in time", str(self._heads), advice=SEE_STATUS)

@@ -1,4 +1,4 @@
-"""Chunk servers that just failed us."""
+"""Back off from chunk servers that failed recently."""
 
 from __future__ import annotations
 
@@ -8,41 +8,41 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 AVOID_SECONDS = 10.0
-"""By then the head knows better than we do whether a server serves."""
+"""The initial backoff. After this time the leader knows a server's state better than we do."""
 
 MAX_AVOID_SECONDS = 320.0
-"""What it grows to, doubled each time, where a server serves others and fails us again at once."""
+"""The longest backoff. It doubles each time a server fails this client again soon afterwards."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Stay:
+class _Penalty:
     until: float
     seconds: float
 
 
 class Avoided:
-    """Remembers for a while which servers not to try first."""
+    """The servers to avoid, each with an exponential backoff."""
 
     def __init__(self, clock: IReactorTime, seconds: float = AVOID_SECONDS) -> None:
         self._clock = clock
         self._seconds = seconds
-        self._stays: dict[str, _Stay] = {}
+        self._penalties: dict[str, _Penalty] = {}
 
     def add(self, servers: Iterable[str]) -> None:
         now = self._clock.seconds()
         for server in servers:
-            last = self._stays.get(server)
+            last = self._penalties.get(server)
             if last is None or now >= last.until + last.seconds:
                 seconds = self._seconds
             elif now >= last.until:
                 seconds = min(2 * last.seconds, MAX_AVOID_SECONDS)
             else:
                 seconds = last.seconds
-            self._stays[server] = _Stay(now + seconds, seconds)
+            self._penalties[server] = _Penalty(now + seconds, seconds)
 
     def servers(self) -> set[str]:
         now = self._clock.seconds()
-        return {server for server, stay in self._stays.items() if stay.until > now}
+        return {server for server, penalty in self._penalties.items() if penalty.until > now}
 
     def clear(self) -> None:
-        self._stays.clear()
+        self._penalties.clear()

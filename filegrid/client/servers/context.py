@@ -11,7 +11,7 @@ from filegrid.client.local.payload import Spool
 from filegrid.client.read.hedging import Hedges
 from filegrid.client.rpc.key_session import KeySession
 from filegrid.client.rpc.lookups import Lookups
-from filegrid.client.rpc.session import GOODBYE_SECONDS, Session
+from filegrid.client.rpc.session import CLOSE_SECONDS, Session
 from filegrid.client.servers.backoff import Avoided
 from filegrid.client.servers.digest_cache import DigestCache
 from filegrid.client.servers.latencies import Latencies
@@ -30,14 +30,15 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
 MAX_COMPLAINTS = 64
-"""Under way at once; scrubbing finds what is not said."""
+"""The limit on reports in flight to the leader. Scrubbing finds damage that goes unreported."""
 
 MAX_TICKETS = 3
-"""That are refused one after the other before it is an error: where somebody loses a right all have
-to ask anew, and that may happen again at once."""
+"""The number of consecutive ticket refusals that counts as an error. When a permission is revoked,
+all clients need new tickets, and that can happen twice in quick succession.
+"""
 
 REPORT_SECONDS = 2.0
-"""Between two reports of one server: the head counts no more than one in this time."""
+"""The minimum interval between reports about one server; the leader ignores more."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,16 +49,16 @@ class Context:
     session: Session
     pool: DataPool
     unreadable: Avoided
-    """Servers that just failed a reader."""
+    """Servers that recently failed a read."""
     unwritable: Avoided
-    """Servers that just failed a writer; these alone may cost a new chunk a replica (R16)."""
+    """Servers that recently failed a write. Only these may cost a new chunk a replica (R16)."""
     short_circuit: ShortCircuit
     digests: DigestCache
     nearness: Nearness
     latencies: Latencies = field(default_factory=Latencies)
     complaints: set[Deferred[None]] = field(default_factory=set)
     reported: dict[str, float] = field(default_factory=dict)
-    """When each server was last reported."""
+    """The time at which each server was last reported."""
     spool: Spool = field(default_factory=Spool)
     fetches: Fetches = field(init=False)
     ranges: Ranges = field(init=False)
@@ -68,7 +69,7 @@ class Context:
     lookups: Lookups = field(init=False)
 
     def __post_init__(self) -> None:
-        # Made of what is here already; all is frozen from now on.
+        # These fields derive from the others, and the dataclass is frozen.
         object.__setattr__(self, "fetches", Fetches(self.runtime.clock, self.pool))
         object.__setattr__(self, "ranges", Ranges(self.runtime.clock, self.pool))
         object.__setattr__(self, "ways", Ways(self.runtime.clock))
@@ -97,31 +98,32 @@ class Context:
     async def close(self) -> None:
         """Wait a bounded time for pending complaints, then close the connections and session."""
         pending = DeferredList(list(self.complaints), consumeErrors=True)
-        await pending.addTimeout(GOODBYE_SECONDS, self.runtime.clock)
+        await pending.addTimeout(CLOSE_SECONDS, self.runtime.clock)
         await self.end_own()
         self.short_circuit.close()
         self.pool.close()
         await self.session.close()
 
     def at_most(self, seconds: float) -> float:
-        """No longer than the caller waits for anything."""
+        """Return `seconds`, capped at the client's timeout."""
         return min(seconds, self.session.timeout_seconds)
 
     def complain(self, chunk_id: ChunkId, server: str, reason: GridError) -> None:
-        """Tell the head of a replica that is not what it should be; nobody waits for it."""
-        self._tell(head_pb2.Complain(chunk_id=chunk_id, server=server, reason=str(reason)))
+        """Report a bad replica to the leader in the background."""
+        self._send_in_background(
+            head_pb2.Complain(chunk_id=chunk_id, server=server, reason=str(reason))
+        )
 
     def report(self, server: str, error: GridError, *, via: str = "") -> None:
-        """Tell the head of a server that failed us; being busy, or full, is no failure,
-        nor is wanting another ticket.
+        """Report a failed server to the leader, unless it was only busy, full or refused a ticket.
 
-        :param via: another server that could not reach it, where we did not try.
+        :param via: the server that could not reach it, if this client did not try itself.
         """
         if not isinstance(error, (Busy, Cancelled, NoSpace, TicketRefused)):
             self._report(server, error.what, head_pb2.Complain.KIND_FAILED, via)
 
     def report_slow(self, server: str, reason: str) -> None:
-        """Tell the head of a server that is much slower than others."""
+        """Report a server that is much slower than the others to the leader."""
         self._report(server, reason, head_pb2.Complain.KIND_SLOW)
 
     def _report(
@@ -131,14 +133,16 @@ class Context:
         if now - self.reported.get(server, -REPORT_SECONDS) < REPORT_SECONDS:
             return
         self.reported[server] = now
-        self._tell(head_pb2.Complain(server=server, reason=reason, kind=kind, via=via))
+        self._send_in_background(
+            head_pb2.Complain(server=server, reason=reason, kind=kind, via=via)
+        )
 
-    def _tell(self, complaint: head_pb2.Complain) -> None:
+    def _send_in_background(self, complaint: head_pb2.Complain) -> None:
         if len(self.complaints) >= MAX_COMPLAINTS:
             return
-        telling = Deferred.fromCoroutine(self._complain(complaint))
-        self.complaints.add(telling)
-        telling.addBoth(lambda _: self.complaints.discard(telling))
+        sending = Deferred.fromCoroutine(self._complain(complaint))
+        self.complaints.add(sending)
+        sending.addBoth(lambda _: self.complaints.discard(sending))
 
     async def _complain(self, complaint: head_pb2.Complain) -> None:
         with suppress(GridError):  # scrubbing finds it later

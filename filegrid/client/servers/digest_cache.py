@@ -1,4 +1,4 @@
-"""Block digests of chunks that were read lately."""
+"""Cache the block digests of recently read chunks."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from filegrid.lru import LruCache
 from filegrid.model import ChunkId
 
 MAX_CHUNKS = 64
-"""A chunk of 64 MiB has 32 KiB of block digests: 2 MiB in all."""
+"""The cache size. A 64 MiB chunk has 32 KiB of block digests, so the cache holds 2 MiB."""
 
 
 class DigestCache(LruCache[ChunkId, BlockVerifier]):
-    """Keeps the verifiers of chunks, so that random reads need not fetch the digests again."""
+    """A cache of chunk verifiers, so that random reads need not fetch the digests again."""
 
     def __init__(self) -> None:
         super().__init__(MAX_CHUNKS)

@@ -1,30 +1,32 @@
-"""How long each chunk server takes to begin, so that one that is much slower is noticed."""
+"""Track each chunk server's time to first byte, to detect slow servers."""
 
 from __future__ import annotations
 
 from statistics import median
 
 MIN_SLOW_SECONDS = 1.0
-"""Quicker than this nobody calls slow, however quick the others are."""
+"""A server that responds within this time is never considered slow."""
 
 SLOW_FACTOR = 8.0
-"""Times as long as the others take. When the network or this machine is slow, all of them are."""
+"""A slow server takes this many times as long as the others. The test is relative because a slow
+network or client affects all servers.
+"""
 
 MIN_OTHERS = 2
-"""Others that must be known, to compare with."""
+"""The number of other servers needed for a comparison."""
 
 WEIGHT = 0.3
-"""Of the newest in the moving mean: some reads decide, and a single one does not."""
+"""The weight of the newest sample in the moving average, so that no single read decides."""
 
 
 class Latencies:
-    """A moving mean for each server, from the wish for bytes until the first have come."""
+    """A moving average of each server's time to first byte."""
 
     def __init__(self) -> None:
         self._means: dict[str, float] = {}
 
     def note(self, server: str, seconds: float) -> str:
-        """One more read began; returns why the server is slow, empty where it is not."""
+        """Record a sample. Return a description if the server is slow, or else an empty string."""
         before = self._means.get(server)
         mean = seconds if before is None else before + WEIGHT * (seconds - before)
         self._means[server] = mean
@@ -33,9 +35,9 @@ class Latencies:
         usual = self.elsewhere(server)
         if usual is None or mean < SLOW_FACTOR * usual:
             return ""
-        return f"the first bytes take {mean:.1f} s, and {usual:.2f} s elsewhere"
+        return f"reads take {mean:.1f} s to start, compared with {usual:.2f} s on other servers"
 
     def elsewhere(self, server: str) -> float | None:
-        """What the other servers take, as a rule; None where too few are known."""
+        """Return the median latency of the other servers, or None if too few are known."""
         others = [one for name, one in self._means.items() if name != server]
         return median(others) if len(others) >= MIN_OTHERS else None

@@ -1,5 +1,4 @@
-"""Short ranges of a chunk that is read again and again: those that are wanted at the same time come
-together, as where columns of a table are read."""
+"""Batch concurrent reads of small ranges of one chunk, as columnar file formats make them."""
 
 from __future__ import annotations
 
@@ -17,27 +16,27 @@ from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import Replica
 
 MAX_BYTES = 256 * 1024
-"""Of what comes together: a chunk server sends so much in one piece."""
+"""The size limit of a batch, which is the most that a chunk server sends in one piece."""
 
 READS_IN_FLIGHT = 2
-"""Of one chunk at one server: while one is on its way, others gather for the next."""
+"""The number of batches in flight for each replica. Further reads wait for the next batch."""
 
 
 class Ranges:
-    """Of one client."""
+    """The batch queues for one client's range reads, one for each replica."""
 
     def __init__(self, clock: IReactorTime, pool: DataPool) -> None:
         self._clock = clock
         self._pool = pool
-        self._chunks: dict[tuple[str, ChunkId], Batches[_Wanted]] = {}
+        self._chunks: dict[tuple[str, ChunkId], Batches[_RangeRequest]] = {}
         self._tasks = Tasks("reading ranges of chunks")
 
     async def fetch(
         self, address: str, chunk_id: ChunkId, ticket: bytes, start: int, length: int
     ) -> memoryview:
-        """Bytes of a chunk from the server at `address`, unchecked.
+        """Fetch a range of a chunk from the server at `address`, without verifying it.
 
-        :raises GridError: why they cannot be had there.
+        :raises GridError: if the server cannot deliver it.
         """
         key = (address, chunk_id)
         batches = self._chunks.get(key)
@@ -51,20 +50,21 @@ class Ranges:
                 READS_IN_FLIGHT,
                 eager=True,
             )
-        wanted = _Wanted(start, length, ticket)
+        wanted = _RangeRequest(start, length, ticket)
         batches.add(wanted)
         return await wanted.answer
 
     async def close(self) -> None:
-        """What is under way fails."""
+        """Fail the pending reads."""
         for batches in self._chunks.values():
             batches.close()
         await self._tasks.stop()
 
 
 class RangeRead:
-    """As :class:`~filegrid.client.read.replica.ReplicaRead`, of a few blocks whose digests are
-    known.
+    """A batched read of a few blocks whose digests are already known.
+
+    It has the same interface as :class:`~filegrid.client.read.replica.ReplicaRead`.
     """
 
     def __init__(
@@ -86,10 +86,10 @@ class RangeRead:
         self._verifier = verifier
 
     async def next(self) -> list[memoryview]:
-        """All of them, verified.
+        """Return the whole range, verified.
 
-        :raises IntegrityError: where they are not what was written.
-        :raises GridError: where they cannot be had.
+        :raises IntegrityError: if the data does not match its digests.
+        :raises GridError: if the server cannot deliver it.
         """
         data = await self._ranges.fetch(
             self._replica.address,
@@ -105,7 +105,7 @@ class RangeRead:
         pass
 
 
-class _Wanted(Asked[memoryview]):
+class _RangeRequest(Asked[memoryview]):
     def __init__(self, start: int, length: int, ticket: bytes) -> None:
         super().__init__()
         self.start = start
@@ -113,8 +113,8 @@ class _Wanted(Asked[memoryview]):
         self.ticket = ticket
 
 
-def _count(waiting: Sequence[_Wanted]) -> int:
-    """How many go together, from the first on; all with the same ticket."""
+def _count(waiting: Sequence[_RangeRequest]) -> int:
+    """Return how many reads from the front of the queue fit in a batch and share a ticket."""
     size = 0
     for count, one in enumerate(waiting):
         size += one.length
@@ -124,7 +124,7 @@ def _count(waiting: Sequence[_Wanted]) -> int:
 
 
 async def _fetch(
-    pool: DataPool, address: Address, chunk_id: ChunkId, wanted: Sequence[_Wanted]
+    pool: DataPool, address: Address, chunk_id: ChunkId, wanted: Sequence[_RangeRequest]
 ) -> None:
     ranges = [(one.start, one.length) for one in wanted]
     ticket = wanted[0].ticket

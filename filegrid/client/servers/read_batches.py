@@ -1,4 +1,4 @@
-"""Small chunks out of the grid: what is wanted of one server at the same time comes together."""
+"""Batch concurrent reads of small chunks from the same server."""
 
 from __future__ import annotations
 
@@ -19,26 +19,26 @@ from filegrid.net.tasks import Tasks
 from filegrid.protocol.wire.head_pb2 import Replica
 
 FETCHES_IN_FLIGHT = 2
-"""Of one server: while one is on its way, others gather for the next."""
+"""The number of batches in flight for each server. Further reads wait for the next batch."""
 
 
 class Fetches:
-    """The small chunks that a client reads, by the server.
+    """The batch queues for one client's reads of small chunks, one for each server.
 
-    :ivar received_bytes: by the address of each server.
+    :ivar received_bytes: the number of bytes received from each server address.
     """
 
     def __init__(self, clock: IReactorTime, pool: DataPool) -> None:
         self._clock = clock
         self._pool = pool
         self.received_bytes: Counter[str] = Counter()
-        self._servers: dict[str, Batches[_Wanted]] = {}
+        self._servers: dict[str, Batches[_ChunkRequest]] = {}
         self._tasks = Tasks("fetching small chunks")
 
     async def fetch(self, address: str, chunk: Chunk, ticket: bytes) -> memoryview:
-        """All bytes of a small chunk from the server at `address`, unchecked.
+        """Fetch a whole small chunk from the server at `address`, without verifying it.
 
-        :raises GridError: why it cannot be had there.
+        :raises GridError: if the server cannot deliver it.
         """
         server = self._servers.get(address)
         if server is None:
@@ -49,11 +49,11 @@ class Fetches:
                 partial(self._fetch, address),
                 FETCHES_IN_FLIGHT,
             )
-        wanted = _Wanted(chunk, ticket)
+        wanted = _ChunkRequest(chunk, ticket)
         server.add(wanted)
         return await wanted.answer
 
-    async def _fetch(self, address: str, wanted: Sequence[_Wanted]) -> None:
+    async def _fetch(self, address: str, wanted: Sequence[_ChunkRequest]) -> None:
         def came(size: int) -> None:
             self.received_bytes[address] += size
 
@@ -72,17 +72,19 @@ class Fetches:
                 one.done(data)
 
     async def close(self) -> None:
-        """What is under way fails."""
+        """Fail the pending reads."""
         for server in self._servers.values():
             server.close()
         await self._tasks.stop()
 
 
 class SmallRead:
-    """As :class:`~filegrid.client.read.replica.ReplicaRead`, of a chunk that is fetched whole.
+    """A batched read of a small chunk, which is fetched whole.
 
-    :param start: a multiple of 64 KiB; what is before it is left out.
-    :param ticket: opens the chunk, where one is needed.
+    It has the same interface as :class:`~filegrid.client.read.replica.ReplicaRead`.
+
+    :param start: the offset of the first byte to return, a multiple of 64 KiB.
+    :param ticket: authorizes the read, if the grid requires tickets.
     """
 
     def __init__(
@@ -95,10 +97,10 @@ class SmallRead:
         self._ticket = ticket
 
     async def next(self) -> list[memoryview]:
-        """Its blocks, verified; all at once.
+        """Return all requested blocks at once, verified.
 
-        :raises IntegrityError: where they are not what was written.
-        :raises GridError: where they cannot be had.
+        :raises IntegrityError: if the data does not match its digest.
+        :raises GridError: if the server cannot deliver it.
         """
         data = await self._fetches.fetch(self.replica.address, self.chunk, self._ticket)
         check_whole(self.chunk, data)
@@ -106,14 +108,14 @@ class SmallRead:
 
     @property
     def moved_bytes(self) -> int:
-        """Of its server: what is asked for waits for its turn."""
+        """The bytes received from the server for all reads, since this one may still be queued."""
         return self._fetches.received_bytes[self.replica.address]
 
     def drop(self) -> None:
         pass
 
 
-class _Wanted(Asked[memoryview]):
+class _ChunkRequest(Asked[memoryview]):
     def __init__(self, chunk: Chunk, ticket: bytes) -> None:
         super().__init__()
         self.chunk = chunk
@@ -121,8 +123,8 @@ class _Wanted(Asked[memoryview]):
 
 
 def check_whole(chunk: Chunk, data: memoryview) -> None:
-    """:raises IntegrityError: where these are not the chunk's bytes."""
+    """Raise IntegrityError if `data` does not match the chunk's length and digest."""
     hasher = ChunkHasher()
     hasher.update(data)
     if hasher.length != chunk.length or hasher.digest() != chunk.digest:
-        raise IntegrityError("the bytes do not match the digest", chunk.id.hex())
+        raise IntegrityError("the chunk's data does not match its digest", chunk.id.hex())

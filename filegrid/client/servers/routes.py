@@ -1,8 +1,8 @@
-"""The ways on which a chunk gets to its servers.
+"""Plan write pipelines around chunk servers that cannot reach each other.
 
-As a rule the client sends it to the first, and each passes it on to the next. Where one cannot
-reach the next, as a firewall or a name that only clients resolve keeps them apart, the client sends
-to both itself.
+Normally the client sends a chunk to the first server, and each server forwards it to the next. If
+one cannot reach the next, for example because of a firewall or a name that only clients can
+resolve, the client sends to both.
 """
 
 from __future__ import annotations
@@ -14,28 +14,28 @@ from twisted.internet.interfaces import IReactorTime
 from filegrid.protocol.wire.head_pb2 import Target
 
 REMEMBERED_SECONDS = 60.0
-"""By then somebody may have mended it, or the head knows and tells."""
+"""How long a broken route is remembered. By then it is fixed, or the leader reports it."""
 
 
 class Ways:
-    """Remembers which chunk servers cannot reach which."""
+    """The known pairs of chunk servers that cannot reach each other."""
 
     def __init__(self, clock: IReactorTime) -> None:
         self._clock = clock
-        self._apart: dict[tuple[str, str], float] = {}
+        self._broken: dict[tuple[str, str], float] = {}
 
     def learn(self, server: str, other: str) -> None:
-        """The first cannot reach the second."""
-        self._apart[server, other] = self._clock.seconds() + REMEMBERED_SECONDS
+        """Record that `server` cannot reach `other`."""
+        self._broken[server, other] = self._clock.seconds() + REMEMBERED_SECONDS
 
     def plan(self, targets: Sequence[Target]) -> list[list[Target]]:
-        """The pipelines that lead to all of these, one where that can be."""
+        """Split the targets into pipelines that avoid broken routes; a single one if possible."""
         now = self._clock.seconds()
-        self._apart = {pair: until for pair, until in self._apart.items() if until > now}
+        self._broken = {pair: until for pair, until in self._broken.items() if until > now}
         pipelines: list[list[Target]] = []
         for target in targets:
             for pipeline in reversed(pipelines):
-                if (pipeline[-1].server, target.server) not in self._apart:
+                if (pipeline[-1].server, target.server) not in self._broken:
                     pipeline.append(target)
                     break
             else:

@@ -1,8 +1,8 @@
-"""Short-circuit reads: chunks of this machine, read from their files without their servers.
+"""Short-circuit reads: read chunk files on the client's own machine directly.
 
-A chunk server on the reader's own machine hands over the open file of a chunk, after the same
-authorization as for a read. The reader checks every block as ever (R21). Wherever that does not
-work out, bytes come over the network, and nobody is told.
+A local chunk server passes the chunk's file descriptor after the same authorization as for a normal
+read. The client still verifies every block (R21). On any failure it silently falls back to the
+network.
 """
 
 from __future__ import annotations
@@ -22,23 +22,23 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.head_pb2 import Replica
 from filegrid.runtime import Bytes, LentFile, Runtime
 
-MAX_LOANS = 64
-"""Files kept open for the next read."""
+MAX_OPEN_FILES = 64
+"""The number of chunk files kept open for later reads."""
 
 IDLE_SECONDS = 30.0
-"""A file that nobody read for so long is closed: as long as it is open, its space is not free."""
+"""An idle file is closed after this time, because an open file's space cannot be reclaimed."""
 
 DISTANT_SECONDS = 300.0
-"""A server that is elsewhere, or does not lend, is asked again after so long."""
+"""How long to skip a server that is remote or does not pass descriptors."""
 
 READ_SECONDS = 5.0
-"""A disk that gives nothing for so long is left for another replica."""
+"""The timeout of a disk read, after which another replica is tried."""
 
 BATCH_BYTES = 4 * 1024 * 1024
-"""Read and checked by one call of a thread: handing over costs as much as half a MiB."""
+"""The bytes read and verified in one thread call. The call itself costs as much as 0.5 MiB."""
 
-INLINE_BYTES = 4 * BLOCK_BYTES
-"""Up to this many bytes that are in memory are taken where we are: a thread would take longer."""
+MAX_CACHED_READ_BYTES = 4 * BLOCK_BYTES
+"""The largest page cache read that runs on the reactor, where it is faster than in a thread."""
 
 
 class LocalChunk:
@@ -54,22 +54,25 @@ class LocalChunk:
         self._ended = False
 
     def load_digests(self) -> BlockVerifier:
-        """Blocks. :raises IntegrityError: where they are not what the chunk was made from."""
+        """Read the chunk's block digests. The call blocks.
+
+        :raises IntegrityError: if they do not match the chunk's digest.
+        """
         length = blocks_in(self.chunk.length) * DIGEST_BYTES
         return BlockVerifier(self.chunk, self._file.pread(length, self._lent.digests_offset))
 
     def read(self, offset: int, length: int) -> bytes:
-        """Whole blocks, checked. Blocks.
+        """Read and verify whole blocks. The call blocks.
 
-        :raises IntegrityError: where they do not match their digests.
-        :raises OSError: where they cannot be read.
+        :raises IntegrityError: if they do not match their digests.
+        :raises OSError: if they cannot be read.
         """
         data = self._file.pread(length, self._lent.offset + offset)
         self._check(offset, length, data)
         return data
 
     def read_cached(self, offset: int, length: int) -> Bytes | None:
-        """The same where it takes no waiting; else None."""
+        """Read and verify whole blocks if they are in the page cache; otherwise return None."""
         data = self._file.pread_cached(length, self._lent.offset + offset)
         if data is not None:
             self._check(offset, length, data)
@@ -83,7 +86,7 @@ class LocalChunk:
         self._close_unused()
 
     def end(self) -> None:
-        """Close the file once nobody reads it any more."""
+        """Close the file once its last reader has finished."""
         self._ended = True
         self._close_unused()
 
@@ -94,34 +97,34 @@ class LocalChunk:
     def _check(self, offset: int, length: int, data: Bytes) -> None:
         assert self.verifier is not None
         if len(data) < length:
-            raise IntegrityError("the file of the chunk ends too early", self.chunk.id.hex())
+            raise IntegrityError("the chunk file is truncated", self.chunk.id.hex())
         self.verifier.check(offset // BLOCK_BYTES, data)
 
 
 class ShortCircuit:
-    """The open files that we have, and which servers lend none."""
+    """A cache of open chunk files, and of the servers that do not pass descriptors."""
 
     def __init__(self, runtime: Runtime, pool: DataPool, digests: DigestCache) -> None:
         self._runtime = runtime
         self._pool = pool
         self._digests = digests
         self._distant = Avoided(runtime.clock, DISTANT_SECONDS)
-        self._small_bytes = 0  # of chunks whose files are not lent
+        self._small_bytes = 0  # the largest chunk size for which a descriptor was refused
         self._short_circuit: LruCache[ChunkId, tuple[LocalChunk, IDelayedCall]] = LruCache(
-            MAX_LOANS, on_evict=lambda _, entry: _release(*entry)
+            MAX_OPEN_FILES, on_evict=lambda _, entry: _release(*entry)
         )
 
     def distant(self) -> set[str]:
-        """Servers that are known to be elsewhere."""
+        """Return the servers that are known to be remote."""
         return self._distant.servers()
 
     async def borrow(
         self, replica: Replica, chunk: Chunk, ticket: bytes = b""
     ) -> LocalChunk | None:
-        """The file of this replica; None where it has to be read over the network.
+        """Return a replica's open file, or None if it must be read over the network.
 
-        :param ticket: opens the chunk, where one is needed.
-        :raises TicketRefused: where it does not; the network would be no way round it.
+        :param ticket: authorizes the read, if the grid requires tickets.
+        :raises TicketRefused: if the ticket is refused, as it would be over the network too.
         """
         if self._runtime.lending is None:
             return None
@@ -137,11 +140,11 @@ class ShortCircuit:
             self._small_bytes = max(self._small_bytes, chunk.length)
             return None
         except (GridError, OSError):
-            local_chunk = None  # whatever it is, a read over the network meets it too, or goes well
+            local_chunk = None  # the network read either succeeds or reports the error
         if local_chunk is None:
             self._distant.add([replica.server])
             return None
-        if chunk.id in self._short_circuit:  # another reader was as fast
+        if chunk.id in self._short_circuit:  # another reader opened it concurrently
             local_chunk.end()
             return self._touch(chunk.id)
         timer = self._runtime.clock.callLater(IDLE_SECONDS, self.forget, chunk.id)
@@ -149,7 +152,7 @@ class ShortCircuit:
         return local_chunk
 
     def forget(self, chunk_id: ChunkId) -> None:
-        """The file is of no use any more."""
+        """Drop a chunk's file from the cache."""
         if entry := self._short_circuit.pop(chunk_id):
             _release(*entry)
 
@@ -189,11 +192,13 @@ def _release(local_chunk: LocalChunk, idle_timer: IDelayedCall) -> None:
 
 
 class ShortCircuitRead:
-    """One range of a borrowed chunk; as :class:`filegrid.client.read.replica.ReplicaRead`.
+    """A read of one range of a local chunk file.
 
-    :param offset: a multiple of 64 KiB.
-    :param end: likewise, or the chunk's length.
-    :ivar offset: of what comes next.
+    It has the same interface as :class:`~filegrid.client.read.replica.ReplicaRead`.
+
+    :param offset: the start of the range, a multiple of 64 KiB.
+    :param end: the end of the range, a multiple of 64 KiB or the chunk's length.
+    :ivar offset: the position of the next byte to read.
     """
 
     def __init__(
@@ -213,16 +218,16 @@ class ShortCircuitRead:
         self._end = end
 
     async def next(self) -> list[memoryview]:
-        """The next whole blocks, verified.
+        """Return the next whole blocks, verified.
 
-        :raises IntegrityError: where they are not what was written.
-        :raises Unavailable: where they cannot be read.
+        :raises IntegrityError: if they do not match their digests.
+        :raises Unavailable: if they cannot be read.
         """
         length = min(BATCH_BYTES, self._end - self.offset)
         self._local_chunk.use()
         try:
             data: Bytes | None = None
-            if length <= INLINE_BYTES:
+            if length <= MAX_CACHED_READ_BYTES:
                 data = self._local_chunk.read_cached(self.offset, length)
             if data is None:
                 reading = self._runtime.threads.run(self._local_chunk.read, self.offset, length)
@@ -232,11 +237,13 @@ class ShortCircuitRead:
             raise
         except (OSError, TimeoutError) as error:
             self._short_circuit.forget(self.chunk.id)
-            raise Unavailable(f"its file cannot be read ({error})", self.replica.server) from None
+            raise Unavailable(
+                f"cannot read the chunk file ({error})", self.replica.server
+            ) from None
         finally:
             self._local_chunk.leave()
         self.offset += length
         return [memoryview(data)]
 
     def drop(self) -> None:
-        """Nothing is under way between two calls of :meth:`next`."""
+        """Do nothing, because no request is in flight between calls of :meth:`next`."""

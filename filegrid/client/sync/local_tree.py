@@ -11,8 +11,8 @@ from typing import TypeAlias
 from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client import Window
-from filegrid.client.local.partial_file import remove_if_left
-from filegrid.client.local.save_batches import MAX_TOGETHER, Saves
+from filegrid.client.local.partial_file import remove_if_abandoned
+from filegrid.client.local.save_batches import BATCH_SIZE, Saves
 from filegrid.client.local.streams import local_errors
 from filegrid.client.local.target import Like, SmallFile, write_small
 from filegrid.client.read.download import new_token, to_path
@@ -182,15 +182,15 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 work = partial(self._download, pair, pair.source, arrived)
                 await window.add(one_file(work, self._report, pair.source.location))
         async with Window(SAVES_IN_FLIGHT) as saves:
-            for start in range(0, len(small), MAX_TOGETHER):
-                await saves.add(self._save(small[start : start + MAX_TOGETHER], arrived))
+            for start in range(0, len(small), BATCH_SIZE):
+                await saves.add(self._save(small[start : start + BATCH_SIZE], arrived))
 
     def _small_file(self, pair: _Pair, source: GridEntry) -> SmallFile | None:
         """Return the file to save, if all of its data came with the listing."""
         content = source.content
         if content is None or content.stat.kind != "file" or content.given is None:
             return None
-        like = Like(content.stat.mode, content.stat.dated_ns, is_twin=True)
+        like = Like(content.stat.mode, content.stat.dated_ns, is_exact=True)
         token = new_token(self._runtime)
         return SmallFile(_path(pair), content.given, self._rules.overwrite, token, like)
 
@@ -223,7 +223,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 await source.open(),
                 _path(pair),
                 overwrite=overwrite,
-                is_twin=True,
+                is_exact=True,
                 moved=self._report.moved,
                 kept=self._report.kept,
             )
@@ -263,7 +263,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         """
         if not has_failures:
             for path in self._part_files:
-                await self._run(remove_if_left, path)
+                await self._run(remove_if_abandoned, path)
         await self._apply(self._folder_attributes[::-1])
 
     async def _apply(self, attributes: Sequence[Dress]) -> None:

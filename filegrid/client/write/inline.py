@@ -76,4 +76,4 @@ def _record_refusal(
     if isinstance(outcome, NotInline):
         session.refused_inline(request.path, request.replication, now)
     elif isinstance(outcome, Busy):
-        session.had_enough(now)
+        session.pause_inline(now)

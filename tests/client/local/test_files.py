@@ -173,7 +173,7 @@ class LocalTargetTests(FolderCase):
         refused = PermissionError(errno.EPERM, os.strerror(errno.EPERM))
         opened = len([*Path("/proc/self/fd").iterdir()])
         with mock.patch.object(os, "fchmod", side_effect=refused):
-            like = Like(mode=0o600, is_twin=True)
+            like = Like(mode=0o600, is_exact=True)
             with self.assertRaises(NotPermitted):
                 LocalTarget(self.file, overwrite=False, token="12345678", like=like)
         self.assertEqual(len([*Path("/proc/self/fd").iterdir()]), opened)
@@ -220,7 +220,7 @@ class LocalTargetTests(FolderCase):
         real = self.folder / "real"
         real.write_bytes(b"old")
         self.file.symlink_to("real")
-        twin = Like(is_twin=True)
+        twin = Like(is_exact=True)
         with self.assertRaises(AlreadyExists):
             LocalTarget(self.file, overwrite=False, token="12345678", like=twin)
         target = LocalTarget(self.file, overwrite=True, token="12345678", like=twin)

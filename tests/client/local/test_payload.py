@@ -40,7 +40,7 @@ class PayloadTests(SynchronousTestCase):
     def test_no_folder_for_many(self) -> None:
         """There, too, uploads of strangers have an end, and give back what they had."""
         self.without_folder()
-        self.patch(payload_module, "WITHOUT_FOLDER_BYTES", 3 * SPOOL_BYTES)
+        self.patch(payload_module, "MEMORY_FALLBACK_BYTES", 3 * SPOOL_BYTES)
         spool = Spool()
         spool.bound(0)
         first, second = SpooledPayload(spool), SpooledPayload(spool)

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.rpc.change_batches import MAX_CHANGE_BYTES, MAX_CHANGES, MAX_TOGETHER
+from filegrid.client.rpc.change_batches import BATCH_SIZE, MAX_CHANGE_BYTES, MAX_CHANGES
 from filegrid.client.rpc.session import Session
 from filegrid.client.write.batch_writer import REQUESTS_IN_FLIGHT
 from filegrid.client.write.policy import MAX_INLINE_REQUEST_BYTES
@@ -99,11 +99,11 @@ class Together(SynchronousTestCase):
     def test_bounded(self) -> None:
         """Neither many changes nor long ones make a long call."""
         long = "/" + "n" * MAX_CHANGE_BYTES
-        made = self.make(*[f"/{number}" for number in range(MAX_TOGETHER + 2)], long)
+        made = self.make(*[f"/{number}" for number in range(BATCH_SIZE + 2)], long)
         self.world.advance(0.1)
         for one in made:
             self.successResultOf(one)
-        self.assertEqual([len(one.changes) for one in self.bundles()], [MAX_TOGETHER, 2])
+        self.assertEqual([len(one.changes) for one in self.bundles()], [BATCH_SIZE, 2])
         self.assertEqual(len(self.head.asked("make_folder")), 1)
 
     def test_refused(self) -> None:

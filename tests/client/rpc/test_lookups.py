@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.rpc.lookups import MAX_TOGETHER, Lookups
+from filegrid.client.rpc.lookups import BATCH_SIZE, Lookups
 from filegrid.client.rpc.session import Session
 from filegrid.errors import GridError, NoSuchPath, Unavailable, to_fault
 from filegrid.model import Identity, Role
@@ -86,11 +86,11 @@ class Together(SynchronousTestCase):
 
     def test_bounded(self) -> None:
         """No question has more paths than the head may look at in a turn."""
-        paths = [f"/{number}" for number in range(2 * MAX_TOGETHER + 1)]
+        paths = [f"/{number}" for number in range(2 * BATCH_SIZE + 1)]
         found = self.find(*paths)
         self.world.advance(0.1)
         self.assertEqual([self.successResultOf(one).path for one in found], paths)
-        self.assertEqual(self.sizes(), [MAX_TOGETHER] * 2)
+        self.assertEqual(self.sizes(), [BATCH_SIZE] * 2)
         self.assertEqual(len(self.head.asked("stat")), 1)
 
     def test_withdrawn(self) -> None:

@@ -15,7 +15,7 @@ from filegrid.client.servers.short_circuit import (
     BATCH_BYTES,
     DISTANT_SECONDS,
     IDLE_SECONDS,
-    MAX_LOANS,
+    MAX_OPEN_FILES,
     READ_SECONDS,
     LocalChunk,
     ShortCircuit,
@@ -216,12 +216,12 @@ class ShortCircuitTests(SynchronousTestCase):
         local_chunk = self.borrow()
         assert local_chunk is not None
         local_chunk.use()
-        for number in range(2, MAX_LOANS + 2):
+        for number in range(2, MAX_OPEN_FILES + 2):
             chunk, content = chunk_of(number)
             self.lender.files[chunk.id] = MemoryFile(content)
             self.borrow(chunk)
         opened = [file for file in self.lender.files.values() if not file.closed]
-        self.assertEqual(len(opened), MAX_LOANS + 1)
+        self.assertEqual(len(opened), MAX_OPEN_FILES + 1)
         local_chunk.leave()
         self.assertTrue(self.file.closed)
         self.short_circuit.close()

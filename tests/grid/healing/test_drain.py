@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from filegrid.client.rpc.session import ATTEMPT_SECONDS, GIVEN_UP_SECONDS
+from filegrid.client.rpc.session import ABORT_REPORT_SECONDS, ATTEMPT_SECONDS
 from filegrid.errors import InvalidRequest, NotPermitted
 from filegrid.head.service import Head
 from filegrid.model import ChunkId, Role
@@ -158,7 +158,7 @@ class Draining(DrainCase):
         there = [one.name for one in self.grid.chunk_servers if self.stored_chunks(one)]
         going_on = self.run_(self.client.open_write("/f"))
         self.run_(given_up.abort())
-        self.grid.advance(GIVEN_UP_SECONDS)
+        self.grid.advance(ABORT_REPORT_SECONDS)
         self.drain(there[0])
         self.until(there[0], "drained", seconds=90)
         self.run_(going_on.write(content(3 * CHUNK, 2)))
