@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from filegrid.config.settings import Settings
 from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.disk_space import DiskSpace
-from filegrid.head.log.corruption import Guard
+from filegrid.head.log.corruption import CorruptionGuard
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.rollback import RollbackDetector
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.upgrade import RollingUpgrade
 from filegrid.head.recovery.backups import Backups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.namespace import Namespace
@@ -46,7 +46,7 @@ class HeadContext:
     disk_space: DiskSpace
     backups: Backups
     pool: DataPool
-    guard: Guard
+    guard: CorruptionGuard
     certificate_expires_ms: Callable[[], int]
     clients: Callable[[], frozenset[str]]
-    upgrade_type: type[Upgrade] = Upgrade
+    upgrade_type: type[RollingUpgrade] = RollingUpgrade

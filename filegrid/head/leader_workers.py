@@ -10,8 +10,8 @@ from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.expiry import Expiry
 from filegrid.head.healing.extent_merger import Wholes
 from filegrid.head.healing.healing import Healing
-from filegrid.head.inline.cache import Hot
-from filegrid.head.inline.flusher import Settling
+from filegrid.head.inline.cache import InlineCache
+from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.connectivity import ConnectivityMonitor
@@ -51,7 +51,7 @@ class LeaderWorkers:
             self.reach,
             ends=ends,
             propose=propose,
-            tell=self.recorder.tell,
+            tell=self.recorder.record,
         )
         collector = self.healing.collector
         expiry = Expiry(
@@ -80,10 +80,10 @@ class LeaderWorkers:
             interval_seconds=settings.backup.interval_seconds,
             log_time_ms=term.log_time_ms,
             take_back=collector.take_back,
-            tell=self.recorder.tell,
+            tell=self.recorder.record,
         )
         self.merger = Wholes(runtime, namespace, fleet, writer, ends=ends)
-        self.flusher = Settling(
+        self.flusher = InlineFlusher(
             runtime,
             settings.grid,
             namespace,
@@ -93,7 +93,9 @@ class LeaderWorkers:
             has_room=term.has_space_for_inline,
             ends=ends,
         )
-        self.inline_cache = Hot(namespace, fleet, head.pool, lambda: self.flusher.inline_bytes)
+        self.inline_cache = InlineCache(
+            namespace, fleet, head.pool, lambda: self.flusher.inline_bytes
+        )
         self.tickets = TicketIssuer(
             namespace,
             runtime.secret_bytes,

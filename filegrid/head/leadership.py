@@ -50,7 +50,7 @@ class Leadership:
     def begin(self) -> None:
         self._log.grown = self.term.shipping.tell
         self._log.followed = self.term.shipping.followed
-        self.term.other_heads.meet()
+        self.term.other_heads.replicate_to_all()
         self.term.tasks.begin(self._begin())
 
     async def _begin(self) -> None:
@@ -66,8 +66,8 @@ class Leadership:
             self.term.epoch,
             self._head.namespace.servers(),
             lambda server: self.term.tasks.begin(self._register(server)),
-            self.workers.recorder.tell,
-            self.workers.tickets.word,
+            self.workers.recorder.record,
+            self.workers.tickets.keys_for_servers,
         )
         self.serving = True
         _log.info("{name} is the leader in epoch {epoch}", name=self._name, epoch=self.term.epoch)
@@ -148,11 +148,11 @@ class Leadership:
                 worker.tick()
 
     def housekeep(self) -> None:
-        if self._log.is_outrun:
+        if self._log.is_disk_stalled:
             _log.warn("{name} is giving up leadership because its disk is stalled", name=self._name)
             self._head.council.hand_over(None)
             return
-        self.term.other_heads.meet()
+        self.term.other_heads.replicate_to_all()
         if self.serving:
             for worker in self.workers.all:
                 worker.housekeep()
@@ -176,7 +176,7 @@ class Leadership:
         """Transfer leadership to `target`. See :meth:`.Followers.hand_over` for the errors."""
         await self.term.other_heads.hand_over(target)
 
-    async def give_way(self, target: Member) -> None:
+    async def hand_over_to_preferred(self, target: Member) -> None:
         """Transfer leadership to a preferred head, if it can reach enough chunk servers."""
         await self.workers.hearing.require_connectivity(target)
         await self.term.other_heads.hand_over(target)

@@ -21,10 +21,10 @@ from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.context import HeadContext
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.leadership import Leadership
-from filegrid.head.log.corruption import Guard
+from filegrid.head.log.corruption import CorruptionGuard
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.preallocation import Ahead
+from filegrid.head.log.preallocation import Preallocator
 from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.log.state_transfer import StateSender
 from filegrid.head.recovery.backups import Backups
@@ -112,7 +112,7 @@ class Head:
             on_applied=self._applied,
             on_fatal=on_fatal,
         )
-        self._guard = Guard(self._log.fail)
+        self._guard = CorruptionGuard(self._log.fail)
         self._rollback = RollbackDetector(identity.name, on_fatal)
         self._on_disk = frame_pb2.OnDisk(
             run=runtime.random.randbytes(RUN_ID_BYTES),
@@ -135,13 +135,13 @@ class Head:
             priority=settings.election.priority,
             on_fatal=on_fatal,
         )
-        copied = runtime, folder, folder.within(STATE), self._guard, self._log.whole_state
+        copied = runtime, folder, folder.within(STATE), self._guard, self._log.complete_database
         self._sender, self._backups = StateSender(*copied), Backups(*copied)
         self._pool = DataPool(runtime, self._hello)
         self._verdicts = HealthVerdicts(runtime, self._council, settings.node.health, self._probed)
         self._disk_space = DiskSpace(runtime, folder.path)
         self._log.is_roomy = lambda: self._disk_space.is_roomy
-        self._ahead = Ahead(self._log)
+        self._ahead = Preallocator(self._log)
         self._revoked = RevocationEnforcer(runtime, namespace)
         self._standby = Standby(
             runtime,
@@ -346,7 +346,7 @@ class Head:
 
     async def _hand_over_to_preferred(self, leadership: Leadership, target: Member) -> None:
         try:
-            await leadership.give_way(target)
+            await leadership.hand_over_to_preferred(target)
         except GridError as error:
             _log.info(
                 "could not transfer leadership to the preferred head {target}: {error}",
@@ -370,7 +370,7 @@ class Head:
     ) -> None:
         self._fleet.applied(entries, outcomes)
         if any(entry.command.HasField("revoke") for entry in entries):
-            self._revoked.look()
+            self._revoked.refresh()
         if self._leadership is not None:
             self._leadership.applied(entries, outcomes)
 
@@ -443,10 +443,10 @@ class Head:
 
     # Periodic work.
 
-    def _run_guarded(self, turn: Callable[[], None]) -> None:
+    def _run_guarded(self, step: Callable[[], None]) -> None:
         """Run `step`. Suppress its error if the head is already exiting and has logged why."""
         try:
-            turn()
+            step()
         except Exception as error:
             self._guard.ends(error)
             if self._log.failure is None:
@@ -461,7 +461,7 @@ class Head:
         self._backups.expire()
         self._disk_space.turn()
         self._ahead.turn()
-        self._revoked.look()
+        self._revoked.refresh()
         self._addresses.tick()
         self._standby.claim()
         # Files are written continuously, and the leader's workers act only on chunks that have been

@@ -9,11 +9,11 @@ from filegrid.config.settings import Settings
 from filegrid.errors import GridError, IntegrityError, InvalidRequest
 from filegrid.head.cluster.addresses import other_heads
 from filegrid.head.disk_space import release_ballast
-from filegrid.head.inline.replay import recall
+from filegrid.head.inline.replay import replay_inline
 from filegrid.head.log import corruption
-from filegrid.head.log.journal import USUAL_SIZES, Journal, LogSizes
+from filegrid.head.log.journal import DEFAULT_SIZES, Journal, LogSizes
 from filegrid.head.log.state_executor import MAX_APPLIED
-from filegrid.head.log.state_transfer import finish
+from filegrid.head.log.state_transfer import reconcile_log
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.service import Head
 from filegrid.head.state.namespace import Namespace
@@ -38,7 +38,7 @@ def open_head(
     create: bool,
     on_fatal: Callable[[GridError], None],
     certificate_expires_ms: Callable[[], int] = lambda: 0,
-    sizes: LogSizes = USUAL_SIZES,
+    sizes: LogSizes = DEFAULT_SIZES,
     head: type[Head] = Head,
     state: type[Namespace] = Namespace,
 ) -> Head:
@@ -63,15 +63,15 @@ def open_head(
 
     def end(error: GridError) -> None:
         if isinstance(error, IntegrityError):
-            corruption.note(runtime.disk, folder, error)
-        on_fatal(corruption.explained(runtime.disk, folder, error))
+            corruption.mark_corrupt(runtime.disk, folder, error)
+        on_fatal(corruption.diagnose(runtime.disk, folder, error))
 
-    corruption.refuse(runtime.disk, folder)
+    corruption.refuse_if_corrupt(runtime.disk, folder)
     log = Journal.open(runtime.disk, folder.within(LOG), sizes)
     namespace = open_state(runtime.disk, folder.within(STATE), state)
-    with corruption.told(folder.path):
-        finish(runtime.disk, folder, log, namespace)
-        if recall(log, namespace):
+    with corruption.database_errors(folder.path):
+        reconcile_log(runtime.disk, folder, log, namespace)
+        if replay_inline(log, namespace):
             raise IntegrityError(
                 "the log lacks inline data that the metadata refers to",
                 folder.path,
@@ -126,7 +126,7 @@ def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Name
     :raises IntegrityError: if it is corrupt.
     :raises DiskFailed: if it cannot be read or written.
     """
-    with corruption.told(path):
+    with corruption.database_errors(path):
         if disk.exists(path):
             disk.settle(path)
         if disk.exists(wal := f"{path}-wal"):

@@ -9,7 +9,8 @@ from filegrid.head.cluster.followers import Followers
 from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.healing.healing import Healing
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.upgrade import RollingUpgrade
+from filegrid.head.plurals import plural
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
@@ -51,7 +52,7 @@ class StatusReport:
         healing: Healing,
         recorder: EventRecorder,
         scheduled_backups: ScheduledBackups,
-        upgrade: Upgrade,
+        upgrade: RollingUpgrade,
     ) -> None:
         self._runtime = runtime
         self._grid = settings.grid
@@ -218,8 +219,9 @@ class StatusReport:
     def _under_replicated(self) -> Iterator[str]:
         for left, count, since in self._redundancy.deficits.groups():
             seconds = self._runtime.clock.seconds() - since
-            replicas = {0: "no good replica", 1: "one replica"}.get(left, f"{left} replicas")
-            yield f"{count} chunks have {replicas} for {seconds:.0f} s: {self._recorder.cause()}"
+            replicas = f"only {plural(left, 'replica')}" if left else "no good replica"
+            chunks = plural(count, "chunk has", "chunks have")
+            yield f"{chunks} had {replicas} for {seconds:.0f} s: {self._recorder.cause()}"
 
     def _in_one_rack(self) -> Iterator[str]:
         for _, count, since in self._redundancy.together.groups():

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from filegrid.head.cluster.followers import Followers
 from filegrid.head.context import HeadContext
 from filegrid.head.log.commit_pipeline import CommitPipeline
-from filegrid.head.log.replication import Shipping
+from filegrid.head.log.replication import LogReplicator
 from filegrid.model import Epoch
 from filegrid.net.tasks import Tasks
 
@@ -34,7 +34,7 @@ class Term:
         self.upgrade = head.upgrade_type(
             head.log, head.council, head.namespace, propose=self.ledger.propose
         )
-        self.shipping = Shipping(
+        self.shipping = LogReplicator(
             head.runtime,
             head.log,
             me=head.council.me,

@@ -15,7 +15,7 @@ from typing import Any
 
 from filegrid.errors import IntegrityError, UnknownRequest, UnsupportedVersion
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.upgrade import RollingUpgrade
 from filegrid.head.service import Head
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import FIELDS, Level, strip_to_level
@@ -66,7 +66,7 @@ class FirstHead(Head):
         return hello
 
 
-class _NoUpgrade(Upgrade):
+class _NoUpgrade(RollingUpgrade):
     """What a client of a later release asks for is not known; new fields go into the log unseen."""
 
     def check(self, command: journal.Command) -> None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.deploy.surviving_state import history, survivors
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.state.namespace import Namespace
@@ -45,7 +45,7 @@ class Survivors(SynchronousTestCase):
             folder.mkdir(parents=True)
             with closing(Journal.open(disk, str(folder / LOG))) as log:
                 for entry in driver.log:
-                    log.append([Logged.of(entry)])
+                    log.append([EncodedEntry.of(entry)])
             with closing(disk.database(str(folder / STATE))) as database:
                 Namespace(database).apply(driver.log)
         damaged = max((top / "nodes" / "head-1" / LOG).iterdir())

@@ -20,8 +20,8 @@ from unittest.mock import patch
 
 from filegrid.chunk.store import Store
 from filegrid.errors import DiskFailed, NoSpace
-from filegrid.head.log.corruption import look_for_damage
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.corruption import check_integrity
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal
 from filegrid.head.startup import open_state
 from filegrid.head.state import namespace
@@ -81,10 +81,10 @@ class Device:
         image.unlink()
 
 
-def entry(index: int, length: int = 10_000) -> Logged:
+def entry(index: int, length: int = 10_000) -> EncodedEntry:
     leader = random.Random(index).randbytes(length // 2).hex()
     command = journal_pb2.Command(barrier=journal_pb2.Barrier(leader=leader))
-    return Logged.of(journal_pb2.Entry(epoch=1, index=index, command=command))
+    return EncodedEntry.of(journal_pb2.Entry(epoch=1, index=index, command=command))
 
 
 def log_survives(device: Device) -> None:
@@ -186,7 +186,7 @@ def state_survives(device: Device, *, in_wal: bool) -> None:
         assert state.checkpoint() == 1000
     with device.after_power_loss() as folder:
         database = disk.database(str(folder / name))
-        look_for_damage(database)
+        check_integrity(database)
         assert namespace.Namespace(database).applied_index == 1000
         database.close()
 

@@ -46,10 +46,10 @@ from filegrid.head.log import replication as shipping
 from filegrid.head.log import state_executor
 from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import HeadLog
-from filegrid.head.log.replication import Shipping
+from filegrid.head.log.replication import LogReplicator
 from filegrid.head.log.rollback import RollbackDetector
-from filegrid.head.log.state_executor import StateWork
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.state_executor import StateExecutor
+from filegrid.head.log.upgrade import RollingUpgrade
 from filegrid.head.recovery import survivor
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.chunk_writer import ChunkWriter
@@ -163,7 +163,7 @@ def _committed_by_one(patch: Patch) -> None:
     def committed(matched: Mapping[Member, int], voters: Collection[Member]) -> int:
         return max(matched.values())
 
-    patch(shipping, "committed", committed)
+    patch(shipping, "quorum_index", committed)
 
 
 def _created_again(patch: Patch) -> None:
@@ -466,14 +466,14 @@ def _read_by_the_last_commit(patch: Patch) -> None:
 
 def _restarts_not_noticed(patch: Patch) -> None:
     """A head that starts again hears what is committed with the next change."""
-    real = Shipping.serve
+    real = LogReplicator.serve
 
-    def serve(sending: Shipping, members: Collection[Member]) -> None:
+    def serve(sending: LogReplicator, members: Collection[Member]) -> None:
         for peer in sending._peers.values():
             peer.link = sending._link_to(peer.member)
         real(sending, members)
 
-    patch(Shipping, "serve", serve)
+    patch(LogReplicator, "serve", serve)
 
 
 def _old_disks_welcomed(patch: Patch) -> None:
@@ -508,13 +508,13 @@ def _log_time_is_wall_time(patch: Patch) -> None:
 def _unknown_applied(patch: Patch) -> None:
     """Heads that do not know the log's level are sent it all the same, and go on over what they do
     not know."""
-    patch(Upgrade, "link_to", lambda upgrade, member: upgrade._council.link_to(member))
+    patch(RollingUpgrade, "link_to", lambda upgrade, member: upgrade._council.link_to(member))
 
 
 def _written_too_early(patch: Patch) -> None:
     """A leader writes what it knows itself."""
     _unknown_applied(patch)
-    patch(Upgrade, "behind", lambda upgrade, level: {})
+    patch(RollingUpgrade, "behind", lambda upgrade, level: {})
 
 
 def _ids_given_twice(patch: Patch) -> None:
@@ -561,17 +561,17 @@ def _contents_not_copied(patch: Patch) -> None:
 
 def _contents_not_recalled(patch: Patch) -> None:
     """A head that starts again does not look for contents that only its log has."""
-    patch(startup, "recall", lambda log, state: 0)
+    patch(startup, "replay_inline", lambda log, state: 0)
 
 
 def _full_disks_end_heads(patch: Patch) -> None:
     """A head ends where what was applied does not fit into its database."""
-    patch(StateWork, "run_if_room", StateWork.run)
+    patch(StateExecutor, "run_unless_full", StateExecutor.run)
 
 
 def _damaged_logs_end_there(patch: Patch) -> None:
     """Of a lost head's log nothing is saved that is behind damage in the same file."""
-    patch(survivor, "group_behind", lambda data, offset: None)
+    patch(survivor, "next_intact_group", lambda data, offset: None)
 
 
 PLANTED: dict[str, Planted] = {

@@ -123,7 +123,7 @@ def _rebuild(
     previous_home: PreviousHome, home: Path, *, head: str, replication: int, with_backup: bool
 ) -> _RebuildOutcome:
     """Scan the chunks in the new home, and build the first head's data folder from them."""
-    from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
+    from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
     from filegrid.head.recovery.rebuild import begin_anew, rebuild
     from filegrid.head.recovery.salvage import Salvage
     from filegrid.head.state.schema import open_schema
@@ -150,7 +150,7 @@ def _rebuild(
     highest = max(
         previous_home.highest_lineage, salvage.highest_lineage, header.lineage if header else 0
     )
-    birth = Birth(
+    birth = NewLineage(
         grid_id=grid_id,
         name=head,
         lineage=highest + 1,

@@ -157,12 +157,12 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
 
 def _create_head(folder: Path, backup: Found, previous_home: PreviousHome, home: Path) -> int:
     """Create a head's data folder from a backup, and return the new lineage."""
-    from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
+    from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
     from filegrid.storage.disk import RealDisk
 
     header, read = backup
     disk = RealDisk()
-    birth = Birth(
+    birth = NewLineage(
         grid_id=header.grid_id,
         name=folder.name,
         lineage=max(header.lineage, previous_home.highest_lineage) + 1,

@@ -15,7 +15,7 @@ from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.frame_limit import truncate_to_frame
 from filegrid.head.api.manifests import MAX_PLACED, Manifests
 from filegrid.head.healing.garbage_collector import Collector
-from filegrid.head.inline.flusher import Settling
+from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.authorized_view import AuthorizedView
 from filegrid.head.state.namespace import Namespace
@@ -67,7 +67,7 @@ class FileHandlers:
         propose: Callable[[Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]],
         status: Callable[[], head_pb2.Status],
         manifests: Manifests,
-        settling: Settling,
+        settling: InlineFlusher,
         level: Callable[[], int],
     ) -> None:
         self._runtime = runtime
@@ -253,7 +253,7 @@ class FileHandlers:
             node = self._view.seen_by(asker).opened(copy.sources[-1].path)
         except GridError:
             return  # applying the command will report the error
-        self._settling.need_for_copy(node.content_id)
+        self._settling.flush_before_copy(node.content_id)
 
     # Reads, limited to what the caller is authorized to see.
 

@@ -10,8 +10,8 @@ from filegrid.head.api.caller import asker_of
 from filegrid.head.api.frame_limit import MAX_LIST_BYTES
 from filegrid.head.api.tickets import TicketIssuer
 from filegrid.head.healing.extent_merger import Wholes
-from filegrid.head.inline.cache import Hot
-from filegrid.head.inline.flusher import Settling
+from filegrid.head.inline.cache import InlineCache
+from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.state.authorized_view import AuthorizedView
@@ -49,8 +49,8 @@ class Manifests:
         fleet: Fleet,
         *,
         wholes: Wholes,
-        settling: Settling,
-        hot: Hot,
+        settling: InlineFlusher,
+        hot: InlineCache,
         tickets: TicketIssuer,
         level: Callable[[], int],
     ) -> None:

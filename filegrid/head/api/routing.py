@@ -21,7 +21,7 @@ from filegrid.head.api.permissions import GrantHandlers
 from filegrid.head.api.shares import ShareHandlers
 from filegrid.head.api.watches import WatchHandlers
 from filegrid.head.leadership import Leadership
-from filegrid.head.log.corruption import Guard
+from filegrid.head.log.corruption import CorruptionGuard
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.rpc.calls import Caller, Handler, Method, answered_by, methods_of
 from filegrid.runtime import Runtime
@@ -54,7 +54,7 @@ class RequestRouter:
         self,
         runtime: Runtime,
         namespace: Namespace,
-        guard: Guard,
+        guard: CorruptionGuard,
         *,
         leadership: Callable[[], Leadership | None],
         refusal: Callable[[], NotLeader],

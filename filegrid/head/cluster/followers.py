@@ -13,8 +13,8 @@ from filegrid.errors import GridError, InvalidRequest, Unavailable
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import HeadLog
-from filegrid.head.log.replication import Shipping
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.replication import LogReplicator
+from filegrid.head.log.upgrade import RollingUpgrade
 from filegrid.head.servers.connectivity import count_joined
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.membership import CAUGHT_UP_ENTRIES, choose_successor, next_voters
@@ -53,8 +53,8 @@ class Followers:
         council: ElectionDriver,
         log: HeadLog,
         ledger: CommitPipeline,
-        shipping: Shipping,
-        upgrade: Upgrade,
+        shipping: LogReplicator,
+        upgrade: RollingUpgrade,
         disk_space: DiskSpace,
         need_lead: Callable[[], None],
     ) -> None:
@@ -71,7 +71,7 @@ class Followers:
         self._disk_space = disk_space
         self._need_lead = need_lead
 
-    def meet(self) -> None:
+    def replicate_to_all(self) -> None:
         """Replicate the log to all voters and to every other reachable head."""
         linked = {member for member, _ in self._council.linked()}
         self._council.admit(linked)

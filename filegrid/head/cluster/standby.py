@@ -14,7 +14,7 @@ from filegrid.errors import GridError, NotLeader
 from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.disk_space import DiskSpace
 from filegrid.head.log.head_log import HeadLog
-from filegrid.head.log.rollback import Facts, RollbackDetector
+from filegrid.head.log.rollback import DiskProgress, RollbackDetector
 from filegrid.head.log.state_transfer import StateReceiver
 from filegrid.head.state.membership import CAUGHT_UP_ENTRIES
 from filegrid.head.state.namespace import Namespace
@@ -70,7 +70,9 @@ class Standby:
     @answers(HEADS, wire.AppendEntries)
     async def append_entries(self, caller: Caller, request: wire.AppendEntries) -> wire.Appended:
         sender = peer_member(caller.link)
-        self._rollback.hear(caller.link, Facts(log_index=request.held_index, epoch=request.epoch))
+        self._rollback.hear(
+            caller.link, DiskProgress(log_index=request.held_index, epoch=request.epoch)
+        )
         # Losing the link cancels its calls, but a write in progress must complete.
         answer = await shielded(
             self._log.follow(request, lambda: self._council.obeys(sender, request.epoch))

@@ -1,7 +1,7 @@
-"""The contents of short files that were written or read of late, in the leader's memory.
+"""Cache the contents of recently written or read small files in the leader's memory.
 
-They go with the answer to who opens the file, so that nobody asks a chunk server for a few bytes.
-Readers verify them as they do all others (R21).
+The contents are returned inline when a file is opened, which saves a request to a chunk server.
+Readers verify them like any other data (R21).
 """
 
 from __future__ import annotations
@@ -25,24 +25,24 @@ from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 
 MAX_BYTES = 64 * 1024 * 1024
 
-EACH_BYTES = 400
-"""What keeping one takes beside its contents."""
+ENTRY_OVERHEAD_BYTES = 400
+"""The memory overhead of one cache entry."""
 
-MAX_ASKED = 10_000
-"""Files that were opened once: the second time they are worth having."""
+MAX_MISSES = 10_000
+"""The number of cache misses remembered. A file is fetched when it is opened a second time."""
 
 MAX_FETCHES = 4
-"""At once; a file that is opened meanwhile has its next chance when it is opened again."""
+"""The most concurrent cache fills. A file that is skipped is retried on its next open."""
 
 FETCH_SECONDS = 5.0
 
 _log = Logger()
 
 
-class Hot(Worker):
-    """One leader's.
+class InlineCache(Worker):
+    """The inline cache of one leadership term.
 
-    :param longest: how long a file may be; 0 keeps none.
+    :param longest: returns the size of the largest file to cache; 0 disables the cache.
     """
 
     def __init__(
@@ -53,55 +53,52 @@ class Hot(Worker):
         self._locations = fleet.locations
         self._pool = pool
         self._longest = longest
-        self._known: LruCache[bytes, tuple[bytes, bytes]] = LruCache(
-            MAX_BYTES, weigh=lambda entry: len(entry[0]) + EACH_BYTES
+        self._entries: LruCache[bytes, tuple[bytes, bytes]] = LruCache(
+            MAX_BYTES, weigh=lambda entry: len(entry[0]) + ENTRY_OVERHEAD_BYTES
         )
-        """The bytes of each content, and their digest."""
-        self._asked: LruCache[bytes, None] = LruCache(MAX_ASKED)
-        self._tasks = Tasks("fetching short contents")
+        """The data and digest of each cached content."""
+        self._misses: LruCache[bytes, None] = LruCache(MAX_MISSES)
+        self._tasks = Tasks("filling the inline cache")
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """What is written is read soon, more often than not."""
+        """Cache newly written inline data, which is likely to be read soon."""
         for entry, outcome in zip(entries, outcomes, strict=True):
-            # What was made before has the same answer, and nobody looked at what came with it now.
+            # A retried command returns its recorded outcome, and its data was not validated.
             if outcome.node.version != entry.index:
                 continue
             publish = entry.command.publish
             content_id = publish.content_id or entry.command.copy_file.content_id
-            self._known.pop(content_id)  # its client may use the id of one that is gone once more
+            self._entries.pop(content_id)  # a client can reuse the id of a purged content
             if digest := publish.data_digest:
-                fresh = self._namespace.fresh(content_id)  # so that memory has them once
+                fresh = self._namespace.fresh(content_id)  # avoid a second copy
                 data = fresh.data if fresh and fresh.digest == digest else publish.data
                 self._add(content_id, data, digest)
 
     def fill(self, page: ManifestPage, content_id: bytes) -> bool:
-        """Make `page` the manifest of a short file with all its contents, where they are here.
-
-        :returns: whether they are.
-        """
-        known = self._known.get(content_id)
-        if known is None:
+        """Fill `page` with a cached file's manifest and data, and return whether it was cached."""
+        cached = self._entries.get(content_id)
+        if cached is None:
             return False
-        data, digest = known
+        data, digest = cached
         page.Clear()
         chunk = page.chunks.add(data=data).chunk
         chunk.length, chunk.digest = len(data), digest
         return True
 
     def missed(self, content_id: bytes, chunk: Chunk) -> None:
-        """A file whose only chunk this is was opened: if that happens again, it is here soon."""
+        """Record a miss on a single-chunk file, and fetch the file after a second miss."""
         if 0 < chunk.length <= self._longest():
-            if content_id not in self._asked:
-                self._asked.put(content_id, None)
+            if content_id not in self._misses:
+                self._misses.put(content_id, None)
             elif len(self._tasks) < MAX_FETCHES:
                 self._tasks.begin(self._fetch(content_id, chunk))
 
     def _add(self, content_id: bytes, data: bytes, digest: bytes) -> None:
-        if content_id not in self._known:
-            self._known.put(content_id, (data, digest))
+        if content_id not in self._entries:
+            self._entries.put(content_id, (data, digest))
 
     async def _fetch(self, content_id: bytes, chunk: Chunk) -> None:
         for name in self._locations.holders(chunk):
@@ -114,7 +111,9 @@ class Hot(Worker):
                     self._pool, address, [chunk], timeout_seconds=FETCH_SECONDS
                 )
             except GridError as error:
-                _log.info("{name} gives no contents: {error}", name=name, error=error)
+                _log.info(
+                    "cannot fill the inline cache from {name}: {error}", name=name, error=error
+                )
                 continue
             if not isinstance(found, GridError) and digest_of(found) == chunk.digest:
                 self._add(content_id, bytes(found), chunk.digest)

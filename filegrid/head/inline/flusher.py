@@ -1,9 +1,9 @@
-"""Having short contents stored that came with their names (:mod:`filegrid.head.state.inline`).
+"""Flush inline data (:mod:`filegrid.head.state.inline`) to the chunk servers.
 
-They are safe as they are, on the disks of a majority of the heads. But heads are for names: so this
-leader sends them to chunk servers soon, many in one parcel, and lets go of them once all replicas
-are on disk. What is under way when the leader changes is collected there as any upload that came to
-nothing (R14), and the next leader begins with what its state still has.
+Inline data is already durable on a majority of the heads, but heads are meant for metadata. The
+leader therefore soon sends it to chunk servers in batches, and drops it once all replicas are on
+disk. If the leader changes, chunks in flight are garbage-collected like any abandoned upload (R14),
+and the next leader flushes whatever is still unflushed.
 """
 
 from __future__ import annotations
@@ -35,40 +35,44 @@ from filegrid.runtime import Runtime
 
 QUIET_SECONDS = 1.0
 MAX_WAIT_SECONDS = 10.0
-"""They go once no more came for so long, and after the second at the latest: a burst of files does
-not wait for what it left behind, and what is removed meanwhile is never sent."""
+"""A flush starts after `QUIET_SECONDS` without new inline data, or after this at the latest.
 
-LATE_BYTES = 32 * 1024 * 1024
-"""With more than these they do not wait."""
+The delay keeps flushing from slowing a burst of writes, and files removed meanwhile are never sent.
+"""
+
+FLUSH_NOW_BYTES = 32 * 1024 * 1024
+"""The amount of unflushed data above which a flush starts immediately."""
 
 MAX_BACKLOG_BYTES = 64 * 1024 * 1024
-"""Of contents with their names; above that new ones go to chunk servers at once."""
+"""The limit on unflushed bytes. Above it, clients must write directly to chunk servers."""
 
-MAX_BACKLOG = 100_000
-"""Likewise, of files: however short, each takes some 300 bytes of every head's memory."""
+MAX_BACKLOG_FILES = 100_000
+"""The limit on unflushed files, each of which takes about 300 bytes on every head."""
 
 MAX_BYTES_PER_SECOND = 32 * 1024 * 1024
-"""Likewise: the links between heads are for names and leases (R5)."""
+"""The throttle on inline writes, which protects metadata and lease traffic between heads (R5)."""
 
-COPIED_SECONDS = 0.1
-"""After so long it is worth asking again for a copy."""
+COPY_RETRY_SECONDS = 0.1
+"""The retry delay for a copy whose source is still being flushed."""
 
 SESSION_SECONDS = 30.0
-"""Where they come all the time: with a session ends what was stored for files that are gone."""
+"""The longest flush session under continuous load. Ending it lets chunks that were stored for
+since-deleted files be garbage-collected.
+"""
 
-AGAIN_SECONDS = 2.0
-"""After a round in which something could not be stored."""
+RETRY_SECONDS = 2.0
+"""The retry delay after a failed flush."""
 
 _log = Logger()
 
 
-class Settling(Worker):
-    """One leader's.
+class InlineFlusher(Worker):
+    """The worker that admits and flushes inline data during one leadership term.
 
-    :param voters: how many heads have a vote.
-    :param level: of the log.
-    :param has_room: whether the heads' disks and their log have room for contents.
-    :param ends: asked what the work failed with: it reads the state.
+    :param voters: returns the number of voting heads.
+    :param level: returns the log's feature level.
+    :param has_room: returns whether the heads' disks and log have space for inline data.
+    :param ends: called with a failed flush's error, which may show that the state is corrupt.
     """
 
     def __init__(
@@ -90,111 +94,115 @@ class Settling(Worker):
         self._voters = voters
         self._level = level
         self._has_room = has_room
-        self._most_replicas = 0
-        self._is_stale = True  # what is known of the state: contents and bytes that wait
+        self._max_replicas = 0
+        self._is_stale = True  # whether the two backlog counters must be reloaded
         self._contents = 0
         self._backlog_bytes = 0
         self._allowed_bytes = float(MAX_BYTES_PER_SECOND)
         self._allowed_at = runtime.clock.seconds()
-        self._came_at = -math.inf
+        self._last_admitted_at = -math.inf
         self._since = math.inf
-        self._again_at = -math.inf
-        self._wanted: dict[bytes, None] = {}
-        self._tasks = Tasks("settling short contents", ends)
+        self._retry_at = -math.inf
+        self._priority: dict[bytes, None] = {}
+        self._tasks = Tasks("flushing inline data", ends)
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    # What comes
+    # Admission
 
     @property
     def inline_bytes(self) -> int:
-        """How long files may be that are published with their contents; 0 for none."""
+        """The size of the largest file that may be written inline; 0 if that is disabled."""
         able = self._voters() > 1 and self._level() >= Level.INLINE
         return self._settings.inline_bytes if able else 0
 
     def admit(self, length: int) -> int:
-        """Take in the contents of a file.
+        """Admit an inline write of `length` bytes.
 
-        :returns: how many replicas it may want: so many heads at least will have it (R16).
-        :raises Busy: where they have to go to chunk servers at once.
+        :returns: the highest replication that the file may request, given how many heads will store
+            it (R16).
+        :raises Busy: if the client must write to chunk servers instead.
         """
         now = self._runtime.clock.seconds()
         gained = (now - self._allowed_at) * MAX_BYTES_PER_SECOND
         self._allowed_bytes = min(self._allowed_bytes + gained, MAX_BYTES_PER_SECOND)
         self._allowed_at = now
-        if not (self._most_replicas and length <= self.inline_bytes):
-            raise Busy("the heads take no contents of this length")
+        if not (self._max_replicas and length <= self.inline_bytes):
+            raise Busy("the heads do not accept inline data of this size")
         if (
             self.is_full
             or self._backlog_bytes + length > MAX_BACKLOG_BYTES
             or self._allowed_bytes < length
         ):
-            raise Busy("the heads have enough contents to pass on")
-        self._came_at = now
+            raise Busy("the heads are throttling inline data until more of it is flushed")
+        self._last_admitted_at = now
         self._allowed_bytes -= length
         self._backlog_bytes += length
         self._contents += 1
-        self._is_stale = True  # also where nothing comes of it
-        return self._most_replicas
+        self._is_stale = True  # reload even if the write is never applied
+        return self._max_replicas
 
     @property
     def is_full(self) -> bool:
-        """Whether there are enough of them here."""
-        return self._backlog_bytes >= MAX_BACKLOG_BYTES or self._contents >= MAX_BACKLOG
+        """Whether the backlog of unflushed data has reached its limit."""
+        return self._backlog_bytes >= MAX_BACKLOG_BYTES or self._contents >= MAX_BACKLOG_FILES
 
-    def need_for_copy(self, content_id: bytes) -> None:
-        """A copy of what waits here has bytes of its own, and later it shares a chunk.
+    def flush_before_copy(self, content_id: bytes) -> None:
+        """Flush a file before it is copied, so that the copy shares a chunk instead of data.
 
-        :raises Busy: where this one still waits.
+        :raises Busy: if the file is still unflushed.
         """
         if self._namespace.waiting_places(content_id):
             self.need(content_id)
-            raise Busy("it is on its way to chunk servers", retry_after_seconds=COPIED_SECONDS)
+            raise Busy(
+                "the file's inline data is still being flushed to chunk servers",
+                retry_after_seconds=COPY_RETRY_SECONDS,
+            )
 
-    def _judge(self) -> int:
-        """How many replicas a file may want whose contents a majority of the heads has."""
+    def _replication_limit(self) -> int:
+        """Return the highest replication allowed for an inline file, or 0 to refuse them all."""
         voters = self._voters()
-        majority, least = voters // 2 + 1, self._settings.min_replicas
-        size = self._backlog_bytes + MAX_BYTES  # what is here already has to go there as well
+        majority, min_replicas = voters // 2 + 1, self._settings.min_replicas
+        size = self._backlog_bytes + MAX_BYTES  # the existing backlog must fit too
         able = [one for one in self._writer.batch_candidates() if one.has_room(size)]
-        if not self.inline_bytes or len(able) < least or not self._has_room():
+        if not self.inline_bytes or len(able) < min_replicas or not self._has_room():
             return 0
-        return voters if majority >= least else majority
+        return voters if majority >= min_replicas else majority
 
-    # What goes
+    # Flushing
 
     def applied(
         self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
     ) -> None:
-        """The state has changed."""
+        """Mark the backlog counters as stale."""
         self._is_stale = True
 
-    def _look(self) -> None:
+    def _reload_backlog(self) -> None:
         self._is_stale = False
         registers = self._namespace.registers()
         self._contents, self._backlog_bytes = registers.inline_contents, registers.inline_bytes
 
     def tick(self) -> None:
-        """See how things are, and begin where it is time."""
+        """Update the admission limits, and start a flush if one is due."""
         if self._is_stale:
-            self._look()
+            self._reload_backlog()
         now = self._runtime.clock.seconds()
-        self._most_replicas = self._judge()
+        self._max_replicas = self._replication_limit()
         self._since = min(self._since, now) if self._contents else math.inf
         is_due = (
-            now - max(self._since, self._came_at) >= QUIET_SECONDS
+            now - max(self._since, self._last_admitted_at) >= QUIET_SECONDS
             or now - self._since >= MAX_WAIT_SECONDS
-            or self._backlog_bytes > LATE_BYTES
+            or self._backlog_bytes > FLUSH_NOW_BYTES
         )
-        if is_due and self._since <= now and now >= self._again_at:
+        if is_due and self._since <= now and now >= self._retry_at:
             self._begin()
 
     def need(self, content_id: bytes) -> None:
-        """Somebody waits for this to be on chunk servers."""
-        if len(self._wanted) < MAX_FLUSHED_FILES:
-            self._wanted[content_id] = None
-        if self._runtime.clock.seconds() >= self._again_at:
+        """Flush a content with priority, because a client is waiting for it."""
+        if len(self._priority) < MAX_FLUSHED_FILES:
+            self._priority[content_id] = None
+        if self._runtime.clock.seconds() >= self._retry_at:
             self._begin()
 
     def _begin(self) -> None:
@@ -203,108 +211,109 @@ class Settling(Worker):
 
     async def _work(self) -> None:
         seconds = self._runtime.clock.seconds
-        self._again_at = seconds() + AGAIN_SECONDS  # whatever it fails with
+        self._retry_at = seconds() + RETRY_SECONDS  # also covers unexpected errors
         try:
-            await self._settle_all(seconds() + SESSION_SECONDS)
-            self._since, self._again_at = math.inf, -math.inf
+            await self._flush_all(seconds() + SESSION_SECONDS)
+            self._since, self._retry_at = math.inf, -math.inf
         except Cancelled:
             return  # the term has ended
         except GridError as error:
-            self._again_at = seconds() + AGAIN_SECONDS
-            _log.warn("short contents stay with their names: {error}", error=error)
+            self._retry_at = seconds() + RETRY_SECONDS
+            _log.warn("could not flush inline data; it remains on the heads: {error}", error=error)
 
-    async def _settle_all(self, ends_at: float) -> None:
-        deposit = await self._writer.open_session()
+    async def _flush_all(self, ends_at: float) -> None:
+        session = await self._writer.open_session()
         try:
             for page in self._pages():
-                await self._settle(deposit, page)
+                await self._flush(session, page)
                 if self._runtime.clock.seconds() > ends_at:
                     break
         except GridError:
-            await deposit.close()  # what was stored in vain may go
+            await session.close()  # lets unused chunks be collected
             raise
-        await deposit.close()
+        await session.close()
 
     def _pages(self) -> Iterator[Sequence[UnflushedChunk]]:
-        """All that is there, and first what somebody waits for. What comes meanwhile gathers for
-        the next time."""
+        """Yield the unflushed chunks in pages, priority contents first.
+
+        Data that arrives meanwhile waits for the next flush.
+        """
         places = self._namespace.waiting_places()
-        while places or self._wanted:
-            if self._wanted:
-                content_id = next(iter(self._wanted))
-                del self._wanted[content_id]
+        while places or self._priority:
+            if self._priority:
+                content_id = next(iter(self._priority))
+                del self._priority[content_id]
                 page = self._namespace.waiting_places(content_id)
             else:
                 page, places = places[:MAX_FLUSHED_FILES], places[MAX_FLUSHED_FILES:]
             yield self._namespace.waiting(page)
 
-    async def _settle(self, deposit: InternalSession, page: Sequence[UnflushedChunk]) -> None:
-        """Store these, and have the log name the chunks.
+    async def _flush(self, session: InternalSession, page: Sequence[UnflushedChunk]) -> None:
+        """Write inline data to chunk servers, and commit the new chunk ids.
 
-        :raises GridError: where not all could be stored; those that could be are settled.
+        :raises GridError: if some chunks could not be stored; the others are still committed.
         """
-        alike: dict[tuple[int, int], list[UnflushedChunk]] = {}
+        by_placement: dict[tuple[int, int], list[UnflushedChunk]] = {}
         for one in page:
-            alike.setdefault((one.origin.replication, one.spread), []).append(one)
+            by_placement.setdefault((one.origin.replication, one.spread), []).append(one)
         failures: list[GridError] = []
-        for (replication, _), together in alike.items():
-            parcels = []
+        for (replication, _), together in by_placement.items():
+            batches = []
             while together:
                 count = count_fitting((len(one.data), one.origin.ByteSize()) for one in together)
-                parcels.append(_Parcel(deposit, together[:count]))
+                batches.append(_Batch(session, together[:count]))
                 together = together[count:]
-            stored = await gather(self._store(parcel, failures) for parcel in parcels)
+            stored = await gather(self._store(batch, failures) for batch in batches)
             command = journal.Command(settle=journal.Settle(replication=replication))
             for one, chunk in chain.from_iterable(stored):
                 content_id, position = one.place
                 command.settle.settled.add(content_id=content_id, position=position, chunk=chunk)
             if command.settle.settled:
-                await deposit.change(command)
+                await session.change(command)
         if failures:
             raise failures[0]
 
     async def _store(
-        self, parcel: _Parcel, failures: list[GridError]
+        self, batch: _Batch, failures: list[GridError]
     ) -> list[tuple[UnflushedChunk, ChunkRef]]:
         """Write a batch, and return the chunks that all of its servers have on disk (R16)."""
-        first = parcel.waiting[0]
+        first = batch.waiting[0]
         scheme = decode_scheme(first.origin.replication)
         try:
-            failed = await self._writer.write_batch(
-                scheme, first.spread, parcel.request, parcel.body
-            )
+            failed = await self._writer.write_batch(scheme, first.spread, batch.request, batch.body)
         except (NoSpace, Unavailable) as error:
             failures.append(error)
             return []
         if failed:
-            parcel.check()
+            batch.check()
             failures.append(next(iter(failed.values())))
-        return [(one, chunk) for one, chunk in parcel if chunk.id not in failed]
+        return [(one, chunk) for one, chunk in batch if chunk.id not in failed]
 
 
-class _Parcel:
-    """Chunks that go to the same servers, each under a new id (R15)."""
+class _Batch:
+    """A batch of chunks for the same servers, each with a new id (R15)."""
 
-    def __init__(self, deposit: InternalSession, waiting: Sequence[UnflushedChunk]) -> None:
+    def __init__(self, session: InternalSession, waiting: Sequence[UnflushedChunk]) -> None:
         self.waiting = waiting
         self.body = memoryview(b"".join([one.data for one in waiting]))
         self.request = StoreChunks()
         for one in waiting:
             chunk = self.request.chunks.add(origin=one.origin).chunk
-            chunk.id, chunk.length, chunk.digest = deposit.new_id(), len(one.data), one.digest
+            chunk.id, chunk.length, chunk.digest = session.new_id(), len(one.data), one.digest
 
     def __iter__(self) -> Iterator[tuple[UnflushedChunk, ChunkRef]]:
         sent = (one.chunk for one in self.request.chunks)
         return zip(self.waiting, sent, strict=True)
 
     def check(self) -> None:
-        """Chunk servers take no other bytes than were hashed when they came; so it is only looked
-        at here where they did not take them.
+        """Verify the data against its digests, after a chunk server has rejected some of it.
 
-        :raises sqlite3.DatabaseError: where the state has others.
+        Chunk servers verify digests themselves, so a successful write needs no check here.
+
+        :raises sqlite3.DatabaseError: if the stored inline data is corrupt.
         """
         for one in self.waiting:
             if digest_of(one.data) != one.digest:
                 raise sqlite3.DatabaseError(
-                    f"other contents of {one.origin.path} than were written"
+                    f"the inline data of {one.origin.path} does not match its digest"
                 )

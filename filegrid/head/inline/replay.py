@@ -1,7 +1,7 @@
-"""Contents of short files that the log has, and the state on disk has not yet.
+"""Replay unflushed inline data from the log after a restart.
 
-They stay out of the database for as long as the log has them (:mod:`filegrid.head.state.inline`).
-So who opens both after a crash goes back in the log until nothing is lacking.
+Inline data stays out of the database while the log has it (:mod:`filegrid.head.state.inline`).
+After a crash, the log is scanned backwards until no data is missing.
 """
 
 from __future__ import annotations
@@ -10,21 +10,21 @@ from filegrid.head.log.journal import Journal
 from filegrid.head.state.namespace import Namespace
 
 STEP = 256
-"""Entries that are read at once."""
+"""The number of log entries read at a time."""
 
 
-def recall(journal: Journal, state: Namespace) -> int:
-    """Give the state what it lacks. Blocks.
+def replay_inline(journal: Journal, state: Namespace) -> int:
+    """Restore the state's missing inline data from the log. This blocks.
 
-    :returns: how many contents are not in the log either.
+    :returns: the number of contents that the log does not have either.
     """
-    lacking = state.count_missing()
+    missing = state.count_missing()
     end = min(state.applied_index, journal.last_index) + 1
-    while lacking and end > journal.first_index:
+    while missing and end > journal.first_index:
         begin = index = max(journal.first_index, end - STEP)
         while index < end:
             found = journal.read(index, end - index)
-            lacking -= state.recall([one.entry for one in found])
+            missing -= state.recall([one.entry for one in found])
             index += len(found)
         end = begin
-    return lacking
+    return missing

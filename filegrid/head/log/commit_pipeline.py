@@ -9,7 +9,7 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred
 
 from filegrid.errors import Busy, GridError, InvalidRequest, NoSpace, NotLeader, Unavailable
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.head_log import HeadLog
 from filegrid.model import Epoch
 from filegrid.protocol.frames import MAX_CONTROL_BYTES
@@ -273,10 +273,10 @@ class CommitPipeline:
                 self._log.fail(error)  # otherwise changes would hang while it holds the lease
                 self.end(NotLeader("this head is stopping", self._node))
 
-    def _take(self, group: _Group) -> list[Logged]:
+    def _take(self, group: _Group) -> list[EncodedEntry]:
         """Dequeue the next group of proposals and assign their log indexes."""
         log_time_ms, wall_ms = self.log_time_ms, round(self._wall_seconds() * 1000)
-        entries: list[Logged] = []
+        entries: list[EncodedEntry] = []
         size = 0
         while self._waiting and len(entries) < MAX_GROUP_ENTRIES and size < MAX_GROUP_BYTES:
             proposal = self._waiting.popleft()
@@ -285,7 +285,7 @@ class CommitPipeline:
             entry.epoch, entry.index = self.epoch, index
             command = entry.command
             command.log_time_ms, command.wall_ms = log_time_ms, wall_ms
-            logged = Logged.of(entry)
+            logged = EncodedEntry.of(entry)
             length = len(logged.data)
             if length > MAX_ENTRY_BYTES:
                 what = f"the change is {length} bytes, but the limit is {MAX_ENTRY_BYTES}"

@@ -1,8 +1,8 @@
-"""A head whose state is damaged: it ends, and leaves the lead to one whose state is whole (R3).
+"""Stop a head whose state is corrupt, so that a head with an intact state can lead (R3).
 
-SQLite finds damage only where it reads. So a head with some of it would start, lead, and fail some
-of what it is asked, for ever; what it found is noted in the data folder, and it does not start with
-that again.
+SQLite detects corruption only in the pages that it reads, so a corrupt head could otherwise start,
+lead and fail some requests indefinitely. The head records the finding in its data folder, and
+refuses to start with that folder again.
 """
 
 from __future__ import annotations
@@ -19,39 +19,41 @@ from filegrid.storage.disk import grid_errors, read_file, replace_file, says_ful
 
 _MARKER = "damaged"
 
-_LOOK = "see whether its disk or a quota is full, and the kernel log; then start the head again"
+_CHECK_DISK = "check the free space, disk quotas and kernel log, then restart the head"
 
-_FREE = "free or add space, then start the head again"
+_FREE = "free or add disk space, then restart the head"
 
 
-def damage_of(error: BaseException | None) -> GridError | None:
-    """What it says where the state cannot be read; SQLite's other errors are no damage."""
+def as_corruption(error: BaseException | None) -> GridError | None:
+    """Translate SQLite's corruption and I/O errors to a GridError; return None for others."""
     if type(error) is sqlite3.DatabaseError:
-        return IntegrityError(f"the state is damaged ({error})", advice=BEGIN_ANEW)
+        return IntegrityError(f"the metadata database is corrupt ({error})", advice=BEGIN_ANEW)
     if isinstance(error, sqlite3.OperationalError) and "disk I/O error" in str(error):
-        # As SQLite says of whatever it has no word for, a full quota for one.
-        return DiskFailed(f"the disk failed under the state ({error})", advice=_LOOK)
+        # SQLite reports all unclassified errors this way, including an exceeded disk quota.
+        return DiskFailed(f"disk I/O on the metadata database failed ({error})", advice=_CHECK_DISK)
     return None
 
 
-def reason_of(error: BaseException | None) -> GridError:
-    """Why a head ends that cannot go on after this error."""
+def as_fatal_error(error: BaseException | None) -> GridError:
+    """Convert an exception that stops the head to the GridError to report."""
     if isinstance(error, GridError):
         return error
     if isinstance(error, sqlite3.OperationalError) and says_full(error):
         return NoSpace("the disk is full", advice=_FREE)
-    return damage_of(error) or Unavailable(f"{error!r}")
+    return as_corruption(error) or Unavailable(f"{error!r}")
 
 
-def explained(disk: Disk, folder: DataFolder, error: GridError) -> GridError:
-    """The same with the folder, and with what the system says where writing there fails in the
-    place of SQLite's few words. Blocks; the process ends next."""
-    if error.advice == _LOOK:
+def diagnose(disk: Disk, folder: DataFolder, error: GridError) -> GridError:
+    """Add the data folder to a fatal error, and probe the disk for a more specific cause.
+
+    This blocks, and is called just before the process exits.
+    """
+    if error.advice == _CHECK_DISK:
         try:
             with grid_errors(folder.path):
                 try_to_write(disk, folder.path)
         except Busy:
-            pass  # for want of a descriptor nobody can look now
+            pass  # no file descriptor is left for the probe
         except GridError as found:
             return found
     is_about_disk = isinstance(error, (DiskFailed, IntegrityError, NoSpace))
@@ -59,42 +61,44 @@ def explained(disk: Disk, folder: DataFolder, error: GridError) -> GridError:
 
 
 @contextmanager
-def told(path: str) -> Iterator[None]:
-    """Around what opens or reads a state before the head runs.
+def database_errors(path: str) -> Iterator[None]:
+    """Translate errors from opening or reading the state before the head is running.
 
-    :raises IntegrityError: where it is damaged.
-    :raises DiskFailed, NoSpace: where it cannot be read or written.
+    :raises IntegrityError: if the state is corrupt.
+    :raises DiskFailed, NoSpace: if the state cannot be read or written.
     """
     try:
         with grid_errors(path):
             yield
     except sqlite3.DatabaseError as error:
-        damage = damage_of(error)
+        damage = as_corruption(error)
         raise damage.about(path) if damage else error from error
 
 
-def look_for_damage(database: sqlite3.Connection) -> None:
-    """Go through all of it. Blocks.
+def check_integrity(database: sqlite3.Connection) -> None:
+    """Run SQLite's integrity check on the whole database. This blocks.
 
-    :raises sqlite3.DatabaseError: where some of it is damaged.
+    :raises sqlite3.DatabaseError: if the database is corrupt.
     """
     (found,) = database.execute("PRAGMA quick_check(1)").fetchone()
     if found != "ok":
         raise sqlite3.DatabaseError(found)
 
 
-class Guard:
-    """Around whatever may read the state; tasks that do are told to ask it what they failed with.
+class CorruptionGuard:
+    """A context manager that stops the head if a read finds the state corrupt.
 
-    :param fail: told why this head must end.
+    Background tasks that read the state pass their errors to :meth:`ends` instead.
+
+    :param fail: called with the error that stops the head.
     """
 
     def __init__(self, fail: Callable[[GridError], None]) -> None:
         self._fail = fail
 
     def ends(self, error: BaseException | None) -> bool:
-        """Whether this head ends for an error, as its state is damaged."""
-        damage = damage_of(error)
+        """Stop the head if an error shows that its state is corrupt, and return whether it did."""
+        damage = as_corruption(error)
         if damage is not None:
             self._fail(damage)
         return damage is not None
@@ -109,18 +113,20 @@ class Guard:
         traceback: TracebackType | None,
     ) -> None:
         if self.ends(error):
-            raise Unavailable("this head ends: its state is damaged") from error
+            raise Unavailable(
+                "this head is stopping because its metadata database is corrupt"
+            ) from error
 
 
-def note(disk: Disk, folder: DataFolder, error: GridError) -> None:
-    """Blocks; the process ends next."""
+def mark_corrupt(disk: Disk, folder: DataFolder, error: GridError) -> None:
+    """Record the corruption in the data folder before the process exits. This blocks."""
     with suppress(OSError):
         text = f"{error.what}\n".encode()
         replace_file(disk, folder.within(_MARKER), text, beside=NODE_FILE)
 
 
-def refuse(disk: Disk, folder: DataFolder) -> None:
-    """:raises IntegrityError: where an earlier run has found damage."""
+def refuse_if_corrupt(disk: Disk, folder: DataFolder) -> None:
+    """Raise IntegrityError if an earlier run recorded corruption in the data folder."""
     marker = folder.within(_MARKER)
     with grid_errors(marker):
         if disk.exists(marker):

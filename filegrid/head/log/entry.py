@@ -1,4 +1,4 @@
-"""An entry as all logs of the grid have it."""
+"""A log entry together with its serialized form."""
 
 from __future__ import annotations
 
@@ -11,9 +11,8 @@ from filegrid.protocol.wire.journal_pb2 import Entry
 
 
 @dataclass(slots=True)
-class Logged:
-    """An entry and its bytes. The leader that numbers it makes them, once: they are what is sent,
-    and what every head writes to its disk."""
+class EncodedEntry:
+    """A log entry and its bytes. The leader serializes it once, for all messages and disks."""
 
     entry: Entry
     data: bytes
@@ -21,14 +20,14 @@ class Logged:
     index: int
 
     @classmethod
-    def of(cls, entry: Entry) -> Logged:
+    def of(cls, entry: Entry) -> EncodedEntry:
         return cls(entry, entry.SerializeToString(), entry.epoch, entry.index)
 
     @classmethod
-    def parse(cls, data: bytes) -> Logged:
-        """:raises MalformedFrame: where this is none."""
+    def parse(cls, data: bytes) -> EncodedEntry:
+        """Parse a serialized entry, or raise MalformedFrame."""
         try:
             entry = Entry.FromString(data)
         except DecodeError as error:
-            raise MalformedFrame("an entry of the log is not what it should be") from error
+            raise MalformedFrame("a log entry is malformed") from error
         return cls(entry, data, entry.epoch, entry.index)

@@ -1,8 +1,8 @@
-"""This head's log and the state that is made of it, whatever its part in the grid.
+"""A head's copy of the replicated log, and the loop that applies it to the state.
 
-Entries come in at one end: numbered by this head while it leads, or sent by the one that does.
-Those that are committed, held by a majority, and on stable storage here, are applied at the other
-end, in order, each once. Between the two everything may still be taken back.
+Entries are appended by this head while it leads, or received from the leader otherwise. Once an
+entry is committed by a majority and is on stable storage here, it is applied, in order and exactly
+once. An uncommitted entry can still be truncated.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from twisted.logger import Logger
 from filegrid.election.messages import LogPosition
 from filegrid.election.quorum import Member
 from filegrid.errors import Busy, GridError, IntegrityError, NoSpace, NotLeader, WrongGrid
-from filegrid.head.log.corruption import reason_of
-from filegrid.head.log.entry import Logged
-from filegrid.head.log.entry_cache import Recent
+from filegrid.head.log.corruption import as_fatal_error
+from filegrid.head.log.entry import EncodedEntry
+from filegrid.head.log.entry_cache import EntryCache
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.state_executor import MAX_APPLIED, StateWork
+from filegrid.head.log.state_executor import MAX_APPLIED, StateExecutor
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import check_entry_supported
 from filegrid.protocol.wire import replication_pb2 as wire
@@ -31,38 +31,45 @@ from filegrid.runtime import Runtime
 
 T = TypeVar("T")
 
-LONG_SHARE = 50
-"""What a checkpoint costs is never more than some percent of what was applied since the last."""
+LONG_LOG_CHECKPOINT_FACTOR = 50
+"""The factor by which checkpoints become more frequent while the log is long. A checkpoint then
+still costs only a few percent of applying the entries since the last one.
+"""
 
-ROOM_TIMES = 3
-"""So often there has to be room for short contents that are written into the state: SQLite has them
-twice for a moment, and a head whose log cannot grow meanwhile ends (R22)."""
+INLINE_SPACE_FACTOR = 3
+"""The free space needed to write inline data to the database, as a multiple of its size. SQLite
+briefly holds it twice, and a head whose log cannot grow must exit (R22).
+"""
 
-GATHER_SECONDS = 0.2
-"""How long a head that only follows lets committed entries wait for more: nobody waits for them
-there, and a transaction of many costs each of them a fraction. Never more than one transaction of
-them waits, so that a new leader has as good as nothing to catch up with."""
+FOLLOWER_BATCH_SECONDS = 0.2
+"""How long a follower delays applying committed entries in order to batch them.
+
+No client waits on a follower, and large transactions are much cheaper per entry. At most one
+transaction's worth is delayed, so a new leader has almost nothing to catch up on.
+"""
 
 STUCK_SECONDS = 5.0
-"""Of one write to the log. Health nodes, where there are any, act sooner and say why."""
+"""The duration after which a log write counts as stalled. Health nodes, if present, react sooner
+and report the cause.
+"""
 
 _log = Logger()
 
 
 class HeadLog:
-    """Used in the reactor's thread; what blocks is done in the lanes "journal" and "state".
+    """A head's log, used on the reactor thread. Blocking work runs in "journal" and "state" lanes.
 
-    :param journal: opened; from now on used in its lane alone.
-    :param founder: the head that may vote for itself alone, where there is no grid yet.
-    :param on_applied: called with each group that was applied and its outcomes, in log order.
-    :param on_fatal: called once, with the error after which this head has to exit (R16).
-    :ivar commit_index: up to here nothing can be lost any more.
-    :ivar position: the end of what is on stable storage here, for elections: never above it.
-    :ivar moved: told whenever the position or the configuration has changed.
-    :ivar grown: told when entries were added that can be shipped.
-    :ivar followed: says up to where no head needs the log that is following it.
-    :ivar is_roomy: says whether its disk has room for a log that is kept for others, and for short
-        contents that are in nothing else.
+    :param journal: an open journal, from now on used only in its lane.
+    :param founder: the head that may elect itself alone if the grid does not exist yet.
+    :param on_applied: called with each applied group and its outcomes, in log order.
+    :param on_fatal: called once, with the error after which this head must exit (R16).
+    :ivar commit_index: the last index known to be committed.
+    :ivar position: the end of the log for elections; never beyond what is on stable storage.
+    :ivar moved: called whenever the position or the configuration changes.
+    :ivar grown: called when new entries are ready to be replicated.
+    :ivar followed: returns the index up to which no follower needs the log.
+    :ivar is_roomy: returns whether the disk has space to retain the log for lagging heads and for
+        unflushed inline data.
     """
 
     def __init__(
@@ -88,112 +95,116 @@ class HeadLog:
         self._namespace = namespace
         namespace.lost = self.fail
         self._clock = runtime.clock
-        self._journal_work: list[float] = []  # when each that has not ended was begun
+        self._journal_work: list[float] = []  # start times of the operations in flight
         self._journal_lane = runtime.threads.lane("journal")
-        self._state = StateWork(runtime, namespace, failure=lambda: self.failure, fail=self.fail)
+        self._state = StateExecutor(
+            runtime, namespace, failure=lambda: self.failure, fail=self.fail
+        )
         self._on_applied = on_applied
         self._on_fatal = on_fatal
         self._checkpointed_index = namespace.applied_index
-        self._recent = Recent(journal.sizes)
+        self._cache = EntryCache(journal.sizes)
         self._founding = b""
         self._writing = DeferredLock()
         voters = frozenset(namespace.voters())
         if founder is not None and not namespace.registers().grid_id:
-            voters = frozenset({founder})  # until it has logged that it is (R1)
+            voters = frozenset({founder})  # until the first configuration is logged (R1)
         self._configurations = [(0, voters)]
         self._levels = [(0, namespace.registers().level)]
         self.added: dict[str, str] = {}
-        """Addresses of heads, by their names, as entries say that came here; applied or not."""
+        """The addresses of heads by name, from received add_head entries, applied or not."""
         self._wake: Deferred[None] | None = None
         self._gathering: Deferred[None] | None = None
         self._applying: Deferred[None] | None = None
         self._stopped = False
 
     async def start(self) -> None:
-        """Read what the log has beyond the state; none of it is known to be committed yet.
+        """Load the unapplied entries, none yet known to be committed, and start applying.
 
-        :raises UnsupportedVersion: where only a later release can apply it: until that is installed
-            this head neither votes nor leads.
+        :raises UnsupportedVersion: if an entry requires a later release. This head can neither vote
+            nor lead until that is installed.
         """
         index = self._namespace.applied_index + 1
         while found := await self._journal_lane.run(self._journal.read, index, MAX_APPLIED):
             for one in found:
                 check_entry_supported(one.entry)
             self._remember(found)
-            self._recent.forget_old()
+            self._cache.evict_old()
             index = found[-1].index + 1
         self._applying = Deferred.fromCoroutine(self._apply_loop())
 
     async def stop(self) -> None:
-        """Return once nothing is applied or written any more: the next process may open it."""
+        """Wait for all applying and writing to finish, then close the log for the next process."""
         self._stopped = True
-        self._turn()
-        self._hurry()
+        self._wake_up()
+        self._end_batch_delay()
         if self._applying is not None:
             await self._applying
         self._state.commit()
-        await self._writing.acquire()  # for good, though the leader may still send something
+        await self._writing.acquire()  # never released: the leader may still send entries
         await self._journal_lane.run(self._journal.close)
 
     @property
     def first_index(self) -> int:
-        """Of the oldest entry that is still in the log."""
+        """The index of the oldest entry still in the log."""
         return self._journal.first_index
 
     @property
     def voters(self) -> frozenset[Member]:
-        """As of the newest configuration in the log, committed or not (R7)."""
+        """The voters of the newest configuration in the log, committed or not (R7)."""
         return self._configurations[-1][1]
 
     @property
     def configuration_index(self) -> int:
-        """Of the entry that made it; 0 for one that is in the state."""
+        """The index of the newest configuration's entry; 0 if it was loaded from the state."""
         return self._configurations[-1][0]
 
     @property
     def level(self) -> int:
-        """What may follow the newest entry; see :mod:`filegrid.levels`."""
+        """The feature level for the next entry; see :mod:`filegrid.levels`."""
         return self._levels[-1][1]
 
     @property
     def is_filling(self) -> bool:
-        """Whether it is kept for a head that is catching up, and soon cannot be any more."""
+        """Whether the log retained for a lagging head is approaching its size limit."""
         return self._journal.is_filling
 
     @property
     def disk_waits_seconds(self) -> float:
-        """How long the oldest write to the log has not ended; 0 where none is under way."""
+        """The age of the oldest log write in flight, or 0 if there is none."""
         begun = self._journal_work
         return self._clock.seconds() - begun[0] if begun else 0.0
 
     @property
-    def is_outrun(self) -> bool:
-        """Whether others have on disk what this head's own disk does not take: they could lead."""
+    def is_disk_stalled(self) -> bool:
+        """Whether the local disk has stalled on entries that other heads, which could lead,
+        have.
+        """
         lacks_some = self.commit_index > self.position.index
         return lacks_some and self.disk_waits_seconds > STUCK_SECONDS
 
     async def last_log_time_ms(self) -> int:
-        """Where the log's own time has come to, also in entries that are not applied (R9)."""
+        """Return the latest log time, including that of unapplied entries (R9)."""
         applied_ms = self._namespace.registers().log_time_ms
         if self.last_index == self.applied_index:
             return applied_ms
         last = (await self.entries_from(self.last_index, 1))[0]
         return max(applied_ms, last.entry.command.log_time_ms)
 
-    # In
+    # Appending
 
-    async def append(self, entries: Sequence[Logged], leads: Callable[[], bool]) -> None:
-        """Add entries that this head numbered, leading; they can be shipped before this returns.
+    async def append(self, entries: Sequence[EncodedEntry], leads: Callable[[], bool]) -> None:
+        """Append entries as the leader. They can be replicated before this returns.
 
-        :param leads: whether the term in which they were numbered still lasts. Its entries must
-            not come into the log once another leader's may have.
-        :raises NotLeader: where it has ended meanwhile.
-        :raises DiskFailed: where they could not be made durable; this head must exit.
+        :param leads: returns whether the term that numbered the entries is still current. They must
+            not be appended once another leader's entries may have been.
+        :raises NotLeader: if the term has ended.
+        :raises DiskFailed: if the entries could not be made durable; this head must exit.
         """
         await self._writing.acquire()
         try:
             if not leads() or entries[0].index != self.last_index + 1:
-                raise NotLeader("another head leads")
+                raise NotLeader("another head is now the leader")
             self.last_index, self.last_epoch = entries[-1].index, entries[-1].epoch
             self._remember(entries)
             self.grown()
@@ -202,26 +213,26 @@ class HeadLog:
             self._writing.release()
 
     async def follow(self, request: wire.AppendEntries, obeys: Callable[[], bool]) -> wire.Appended:
-        """Take in what the leader sent.
+        """Handle an AppendEntries request as a follower.
 
-        :param obeys: whether its sender is still the leader to follow. It is asked again once the
-            entries are on stable storage: a vote that was given meanwhile was given for the log
-            without them, and acknowledging them now could commit what that candidate lacks. And
-            before anything is changed: this head may have begun to lead while it was reading.
+        :param obeys: returns whether the sender is still the accepted leader. It is checked before
+            any change, because this head may have become leader while reading. It is checked again
+            after the sync: a vote cast meanwhile was based on the log without these entries, so
+            acknowledging them could commit entries that the candidate lacks.
         """
         await self._writing.acquire()
         try:
             if self.failure is not None:
-                raise self.failure  # it remembers entries that may not be on disk
+                raise self.failure  # cached entries may not be on disk
             if not obeys():
                 return wire.Appended()
             self._refuse_other_founding(request.founding)
-            if not await self._has(request.prev_index, request.prev_epoch):
+            if not await self._matches(request.prev_index, request.prev_epoch):
                 hint = min(self.last_index, max(request.prev_index - 1, self.commit_index))
                 return wire.Appended(obeyed=True, last_index=hint)
-            new = await self._new_among([Logged.parse(data) for data in request.entries])
+            new = await self._new_among([EncodedEntry.parse(data) for data in request.entries])
             epoch_before = await self._epoch_at(new[0].index - 1) if new else None
-            if not obeys():  # looking into the log took its time
+            if not obeys():  # leadership may have changed during the reads
                 return wire.Appended()
             if new and new[0].index <= self.last_index:
                 await self._truncate_from(new[0].index, epoch_before)
@@ -241,27 +252,27 @@ class HeadLog:
 
     @property
     def founding(self) -> bytes:
-        """Which creation of the grid this log belongs to; empty before that is known."""
-        if not self._founding:  # once it is known it stays as it is
+        """The id of the grid creation that this log belongs to; empty until it is known."""
+        if not self._founding:  # immutable once known
             self._founding = bytes.fromhex(self._namespace.registers().founding)
         return self._founding
 
     def _refuse_other_founding(self, founding: bytes) -> None:
-        """Two heads that were both told to create the grid must never mix their logs (R1)."""
+        """Raise WrongGrid if the leader created its grid independently: logs must not mix (R1)."""
         if founding and self.founding and founding != self.founding:
             raise WrongGrid(
-                "the leader's grid was created apart from this head's",
-                advice="move the data folder of the head aside that was not to create a grid",
+                "the leader and this head each created a separate grid",
+                advice="move aside the data folder of the head that should not have created one",
             )
 
-    async def _has(self, index: int, epoch: int) -> bool:
-        """Whether the log up to `index` is the leader's: that one entry tells (Ongaro 2014)."""
+    async def _matches(self, index: int, epoch: int) -> bool:
+        """Return whether the log matches the leader's up to `index` (log matching, Ongaro 2014)."""
         if index <= self.commit_index:
             return True
         return index <= self.last_index and await self._epoch_at(index) == epoch
 
-    async def _new_among(self, entries: Sequence[Logged]) -> Sequence[Logged]:
-        """Those that are not in the log, from the first that has another's place on."""
+    async def _new_among(self, entries: Sequence[EncodedEntry]) -> Sequence[EncodedEntry]:
+        """Return the entries from the first that is missing from the log or conflicts with it."""
         for place, entry in enumerate(entries):
             if entry.index > self.last_index:
                 return entries[place:]
@@ -272,34 +283,34 @@ class HeadLog:
         return []
 
     async def _truncate_from(self, index: int, epoch: int | None) -> None:
-        """Take back what another leader had sent and nobody committed.
+        """Discard an earlier leader's uncommitted entries, from `index` on.
 
-        :param epoch: of the entry before `index`.
+        :param epoch: the epoch of the entry before `index`.
         """
         assert index > self.commit_index, (index, self.commit_index)
         assert epoch is not None, index
-        self._recent.take_back(index)
+        self._cache.take_back(index)
         while self._configurations[-1][0] >= index:
             self._configurations.pop()
         while self._levels[-1][0] >= index:
             self._levels.pop()
-        # Whoever holds the writing lock sees no entry that is not durable. Elections learn of the
-        # shorter log first: what is being taken back must not win a vote any more.
+        # A holder of the write lock sees only durable entries. Report the shorter log to the
+        # election first, so that the entries being truncated cannot win a vote.
         self.last_index, self.last_epoch = index - 1, epoch
         self.position = LogPosition(epoch, index - 1)
         self.moved()
         await self._in_journal(self._journal.truncate_from, index)
 
-    async def _write(self, entries: Sequence[Logged]) -> None:
+    async def _write(self, entries: Sequence[EncodedEntry]) -> None:
         await self._in_journal(self._journal.append, entries)
         self.position = LogPosition(entries[-1].epoch, entries[-1].index)
-        self._recent.forget_old()
+        self._cache.evict_old()
         self.moved()
-        self._turn()
+        self._wake_up()
 
-    async def write_ahead(self) -> bool:
-        """As :meth:`Journal.write_ahead`."""
-        return await self._in_journal(self._journal.write_ahead)
+    async def preallocate(self) -> bool:
+        """Preallocate space at the end of the log, and return whether any was added."""
+        return await self._in_journal(self._journal.preallocate)
 
     async def _in_journal(self, work: Callable[..., T], *arguments: object) -> T:
         if self.failure is not None:
@@ -307,15 +318,15 @@ class HeadLog:
         begun_at = self._clock.seconds()
         self._journal_work.append(begun_at)
         try:
-            return await self._patiently(work, *arguments)
+            return await self._run_with_retry(work, *arguments)
         except Exception as error:
             self.fail(error)
             raise
         finally:
             self._journal_work.remove(begun_at)
 
-    async def _patiently(self, work: Callable[..., T], *arguments: object) -> T:
-        """Work on the journal; again, where no descriptor was left for it and nothing was done."""
+    async def _run_with_retry(self, work: Callable[..., T], *arguments: object) -> T:
+        """Run work in the journal lane, retrying while no file descriptor is available."""
         while True:
             try:
                 return await self._journal_lane.run(work, *arguments)
@@ -324,13 +335,13 @@ class HeadLog:
                     raise
                 await deferLater(self._clock, busy.retry_after_seconds)
 
-    def _remember(self, entries: Sequence[Logged]) -> None:
-        self._recent.add(entries)
+    def _remember(self, entries: Sequence[EncodedEntry]) -> None:
+        self._cache.add(entries)
         for one in entries:
-            self._note(one.entry)
+            self._track(one.entry)
 
-    def _note(self, entry: Entry) -> None:
-        """What counts as soon as it is in the log, committed or not."""
+    def _track(self, entry: Entry) -> None:
+        """Track the commands that take effect as soon as they are appended, committed or not."""
         kind = entry.command.WhichOneof("change")
         if kind == "raise_level":
             level = max(self.level, entry.command.raise_level.level)
@@ -344,43 +355,45 @@ class HeadLog:
             self.moved()
 
     async def replace_state(self, replace: Callable[[], None], index: int, epoch: int) -> None:
-        """Go on from another head's state, which ends with the entry `index` of `epoch`.
+        """Continue from another head's snapshot, which ends with entry `index` of `epoch`.
 
-        :param replace: puts it in the place of ours, durably; it blocks, and runs in its lane.
+        :param replace: durably installs the snapshot. It blocks, and runs in the state lane.
         """
         await self._writing.acquire()
         try:
             if index <= self.commit_index:
-                return  # it was on its way for too long
+                return  # the snapshot became obsolete in transit
             await self._state.run(replace)
-            # At once: whoever applies entries must not look for ours, which are on their way out.
+            # Update these first, so that the apply loop does not read entries being discarded.
             self.applied_index = self.commit_index = index
             await self._in_journal(self._journal.begin_at, index + 1)
-            self._recent.clear()
+            self._cache.clear()
             self._founding = b""
             self.added.clear()
             self._configurations = [(0, frozenset(self._namespace.voters()))]
             self._levels = [(0, self._namespace.registers().level)]
             self.last_index = index
-            # Due at once: SQLite's own log has all that came, and is as long.
+            # Make a checkpoint due now, because SQLite's WAL holds the whole snapshot.
             self._checkpointed_index = index - self._journal.sizes.checkpoint_entries
             self.last_epoch, self.position = epoch, LogPosition(epoch, index)
         finally:
             self._writing.release()
         self.moved()
 
-    # Looking
+    # Reading
 
-    async def entries_from(self, index: int, limit: int) -> Sequence[Logged]:
-        """Entries from `index` on, those not yet durable with them; none after the last.
+    async def entries_from(self, index: int, limit: int) -> Sequence[EncodedEntry]:
+        """Return up to `limit` entries from `index` on, including those not yet durable.
 
-        :raises IntegrityError: where the log here begins only later.
+        :raises IntegrityError: if `index` has been compacted away.
         """
-        found = self._recent.find(index, limit)
-        return await self._patiently(self._journal.read, index, limit) if found is None else found
+        found = self._cache.find(index, limit)
+        return (
+            await self._run_with_retry(self._journal.read, index, limit) if found is None else found
+        )
 
     async def epoch_before(self, index: int) -> int | None:
-        """Of the entry before `index`; None where the log does not know any more."""
+        """Return the epoch of the entry before `index`, or None if it has been compacted away."""
         return await self._epoch_at(index - 1)
 
     async def _epoch_at(self, index: int) -> int | None:
@@ -395,35 +408,35 @@ class HeadLog:
             return registers.applied_epoch if registers.applied_index == index else None
         return entries[0].epoch if entries else None
 
-    # Out
+    # Applying
 
     def lead(self, leads: bool) -> None:
-        """Whether somebody waits here for what is applied."""
+        """Set whether this head leads, in which case entries are applied without delay."""
         self._state.leads = leads
-        self._hurry()
+        self._end_batch_delay()
 
     def commit_to(self, index: int) -> None:
-        """Entries up to `index` are held by a majority."""
+        """Advance the commit index: a majority has the entries up to `index`."""
         if index > self.commit_index:
             self.commit_index = index
-            self._turn()
+            self._wake_up()
             if index - self.applied_index >= MAX_APPLIED:
-                self._hurry()
+                self._end_batch_delay()
 
-    def _turn(self) -> None:
+    def _wake_up(self) -> None:
         wake, self._wake = self._wake, None
         if wake is not None:
             wake.callback(None)
 
-    async def _gather(self) -> None:
+    async def _batch_delay(self) -> None:
         if not self._state.leads and not self._stopped:
             self._gathering = Deferred()
-            timer = self._clock.callLater(GATHER_SECONDS, self._hurry)
+            timer = self._clock.callLater(FOLLOWER_BATCH_SECONDS, self._end_batch_delay)
             await self._gathering
             if timer.active():
                 timer.cancel()
 
-    def _hurry(self) -> None:
+    def _end_batch_delay(self) -> None:
         gathering, self._gathering = self._gathering, None
         if gathering is not None:
             gathering.callback(None)
@@ -431,12 +444,13 @@ class HeadLog:
     async def _apply_loop(self) -> None:
         try:
             while not self._stopped:
-                # What is not durable here is not applied: the state must never be ahead of the log.
+                # Apply only entries that are durable here: the state must never be ahead of the
+                # log.
                 end = min(self.commit_index, self.position.index)
                 if self.applied_index >= end:
                     self._wake = Deferred()
                     await self._wake
-                    await self._gather()
+                    await self._batch_delay()
                     continue
                 most = self._state.most
                 count = min(end - self.applied_index, most)
@@ -446,59 +460,59 @@ class HeadLog:
                 self.applied_index = max(self.applied_index, entries[-1].index)
                 self._on_applied(entries, outcomes)
                 self._state.commit_soon(more_come=self.last_index > self.applied_index)
-                self._recent.done_with(min(entries[-1].index, self.followed()))
+                self._cache.evict_through(min(entries[-1].index, self.followed()))
                 if len(entries) == most < MAX_APPLIED:
-                    await deferLater(self._clock, 0)  # they get their answers first
+                    await deferLater(self._clock, 0)  # send these responses first
                 if self._namespace.is_long:
-                    await self._state.run_if_room(self._namespace.write_back)
+                    await self._state.run_unless_full(self._namespace.write_back)
                 await self._checkpoint_if_due()
         except Exception as error:
             self.fail(error)
 
     @asynccontextmanager
-    async def whole_state(self) -> AsyncIterator[None]:
-        """Inside, who opens the database finds all that was applied there.
+    async def complete_database(self) -> AsyncIterator[None]:
+        """Keep the database complete, including inline data, while the block copies it.
 
-        :raises NoSpace: where the disk has no room for that.
+        :raises NoSpace: if the disk has no space for the inline data.
         """
         if not await self._fits_in_state():
-            raise NoSpace("there is no room to write short files that wait for chunk servers")
+            raise NoSpace("not enough disk space to write unflushed inline data to the database")
         async with self._state.whole():
             yield
 
     async def _checkpoint_if_due(self) -> None:
-        """Cut the log only below what is on stable storage without it (R8).
+        """Checkpoint the state, and compact only entries that are durable without the log (R8).
 
-        Nor, if it can be helped, below what another head is about to get: that would need the whole
-        state, again and again where more is written meanwhile than the log has.
+        If possible, retain the entries that a follower still needs. Otherwise it would need a
+        snapshot, and again repeatedly if the log turns over during each transfer.
         """
-        share = LONG_SHARE if self._journal.is_long else 1
+        share = LONG_LOG_CHECKPOINT_FACTOR if self._journal.is_long else 1
         wanted = self._journal.sizes.checkpoint_entries // share
         if self.applied_index - self._checkpointed_index < wanted or self._state.was_full:
             return
         is_kept = self.is_roomy() and not self._journal.is_too_long
-        if not is_kept and await self._fits_in_state():  # what only it has, and nobody takes
-            await self._state.run_if_room(self._namespace.complete)
+        if not is_kept and await self._fits_in_state():  # save unflushed inline data
+            await self._state.run_unless_full(self._namespace.complete)
         applied_index = self.applied_index
-        index = await self._state.run_if_room(self._namespace.checkpoint)
+        index = await self._state.run_unless_full(self._namespace.checkpoint)
         if index:
             end = min(index, self.followed()) if is_kept else index
             await self._in_journal(self._journal.compact_below, end + 1)
             self._checkpointed_index = applied_index
 
     async def _fits_in_state(self) -> bool:
-        """Whether the disk has room there for the short contents that the log has."""
+        """Return whether the disk has space to write unflushed inline data to the database."""
         free_bytes = await self._journal_lane.run(self._journal.free_bytes)
-        return free_bytes >= ROOM_TIMES * self._namespace.registers().inline_bytes
+        return free_bytes >= INLINE_SPACE_FACTOR * self._namespace.registers().inline_bytes
 
     def ends(self, reason: BaseException | None) -> bool:
-        """As :meth:`fail`, for tasks without which no head can lead (:data:`.tasks.Ends`)."""
+        """Stop the head because a task that is essential for leading failed, and return True."""
         self.fail(reason)
         return True
 
     def fail(self, reason: BaseException | None) -> None:
-        """This head must end: others have the same, and may lead (R3)."""
+        """Stop this head with a fatal error, so that another head can lead (R3)."""
         if self.failure is None:
-            self.failure = error = reason_of(reason)
-            _log.critical("this head cannot go on: {error}", error=error)
+            self.failure = error = as_fatal_error(reason)
+            _log.critical("this head is stopping after a fatal error: {error}", error=error)
             self._on_fatal(error)

@@ -1,7 +1,7 @@
-"""The log of a head: segment files, synced group by group (R8).
+"""The on-disk log of a head: segment files that are synced one group at a time (R8).
 
-A segment is named by the index of its first entry, in 20 decimal digits;
-:mod:`filegrid.head.log.segment` draws what is in it.
+Each segment is named after the index of its first entry, in 20 decimal digits.
+:mod:`filegrid.head.log.segment` describes the format.
 """
 
 from __future__ import annotations
@@ -13,45 +13,49 @@ from functools import partial
 from itertools import islice
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.segment import (
     DamagedLog,
     Segment,
+    describe_group,
     encode_group,
     encode_header,
-    is_whole,
+    is_intact,
     scan,
     version_for,
-    written,
 )
 from filegrid.runtime import Disk, File
 from filegrid.storage.disk import grid_errors, read_settled, replace_file
 
 _SUFFIX = ".journal"
 _MAX_READ_BYTES = 16 * 1024 * 1024
-"""After so many a read ends, so that what it gives fits in memory."""
+"""The size at which a read of the log stops, which bounds its memory use."""
 
 MAX_ZEROS_BYTES = 256 * 1024
-"""Written at once. A change may have to wait for them; and Linux keeps them in memory as one piece,
-which it goes through at every later sync."""
+"""The most zeros preallocated by one write. A change may have to wait for that write, and Linux
+caches it as one unit, which every later sync scans.
+"""
 
-MOST_TIMES = 4
-"""So often the usual length a log may have for heads that are catching up: 1 GiB."""
+MAX_GROWTH_FACTOR = 4
+"""How many times its usual size the log may grow for lagging heads: 1 GiB by default."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogSizes:
-    """How much of a log is kept, and where.
+    """The size limits of the log on disk and in memory.
 
-    :ivar segment_bytes: a segment that has so many gets no further group; compaction frees whole
+    :ivar segment_bytes: the size at which a new segment is started. Compaction frees whole
         segments.
-    :ivar recent_entries: kept in memory, and twice as many at most, for heads that are a little
-        behind; older ones are read from the log. One of 100 bytes takes 1.6 KB there.
-    :ivar recent_bytes: fewer are kept where these are larger, as those of long files. Memory has
-        them twice: as they are sent, and read.
-    :ivar checkpoint_entries: how many are applied again after a crash, about: some seconds of work.
-    :ivar segments: with more than these it is not waited for so many: entries may be long.
-    :ivar ahead_bytes: of zeros behind the last group: a second of short files at their quickest.
+    :ivar recent_entries: the number of entries cached for slightly lagging heads, at times twice as
+        many. Older entries are read from disk. A 100-byte entry takes 1.6 KB of memory.
+    :ivar recent_bytes: the size limit of that cache, which matters for the large entries of large
+        files. Each entry is held twice, serialized and parsed.
+    :ivar checkpoint_entries: the number of entries between checkpoints, and so roughly the number
+        replayed after a crash, which takes a few seconds.
+    :ivar segments: the number of segments above which checkpoints come sooner, since entries can be
+        large.
+    :ivar ahead_bytes: the space preallocated after the last group: one second of inline writes at
+        the peak rate.
     """
 
     segment_bytes: int = 64 * 1024 * 1024
@@ -62,13 +66,14 @@ class LogSizes:
     ahead_bytes: int = 32 * 1024 * 1024
 
 
-USUAL_SIZES = LogSizes()
+DEFAULT_SIZES = LogSizes()
 
 
 class Journal:
-    """The entries, in order of their indexes, without gaps.
+    """The log entries on disk, in index order and without gaps.
 
-    Methods block; one thread at a time calls them. The properties may be read by any thread.
+    The methods block, and must be called by one thread at a time. Any thread may read the
+    properties.
     """
 
     def __init__(self, disk: Disk, folder: str, segments: list[Segment], sizes: LogSizes) -> None:
@@ -81,12 +86,12 @@ class Journal:
         self._failed = False
 
     @classmethod
-    def open(cls, disk: Disk, folder: str, sizes: LogSizes = USUAL_SIZES) -> Journal:
-        """Read and check all of the log; a torn last group, which nobody was told of, is cut.
+    def open(cls, disk: Disk, folder: str, sizes: LogSizes = DEFAULT_SIZES) -> Journal:
+        """Open and verify the whole log, discarding a torn, unacknowledged last group.
 
-        :raises IntegrityError: for any other damage (R3).
-        :raises UnsupportedVersion: for a log of a later release (R24).
-        :raises DiskFailed: where the disk does not read or write.
+        :raises IntegrityError: for any other corruption (R3).
+        :raises UnsupportedVersion: for a log written by a later release (R24).
+        :raises DiskFailed: if the disk cannot be read or written.
         """
         with grid_errors(folder):
             disk.make_folders(folder)
@@ -95,14 +100,15 @@ class Journal:
             segments: list[Segment] = []
             for path in paths:
                 expected = segments[-1].last_index + 1 if segments else 0
-                # Earlier releases went on after a failed sync: it may be whole in memory alone.
-                data = read_settled(disk, path, partial(is_whole, path))
+                # Earlier releases continued after a failed sync, so the file may be intact only in
+                # the page cache.
+                data = read_settled(disk, path, partial(is_intact, path))
                 segment = scan(path, data, expected, is_last=path == paths[-1])
                 if segment is None:
                     disk.remove(path)
                     disk.sync_folder(folder)
                     continue
-                if path != path_of(folder, segment.first_index):
+                if path != segment_path(folder, segment.first_index):
                     raise DamagedLog(path, 0)
                 if segment.end < len(data):
                     with closing(disk.open(path, writable=True)) as file:
@@ -110,55 +116,57 @@ class Journal:
                 segments.append(segment)
         return cls(disk, folder, segments, sizes)
 
-    # Where it stands
+    # Properties
 
     @property
     def is_long(self) -> bool:
-        """Whether it takes more of the disk than it has to."""
+        """Whether the log has more segments than usual."""
         return len(self._segments) > self.sizes.segments
 
     @property
     def first_index(self) -> int:
-        """Of the oldest entry that is still here; the next one's where there is none."""
+        """The index of the oldest entry, or of the next entry if the log is empty."""
         return self._segments[0].first_index if self._segments else 1
 
     @property
     def last_index(self) -> int:
-        """0 where there was never an entry."""
+        """The index of the last entry, or 0 if there has never been one."""
         return self._segments[-1].last_index if self._segments else 0
 
     @property
     def last_epoch(self) -> int:
-        """Of the last entry; 0 where there is none."""
+        """The epoch of the last entry, or 0 if the log is empty."""
         return next((s.last_epoch for s in reversed(self._segments) if s.last_epoch), 0)
 
     @property
     def is_too_long(self) -> bool:
-        """Whether nobody who is behind can have it kept any more."""
-        return len(self._segments) > MOST_TIMES * self.sizes.segments
+        """Whether the log is too large to be retained for lagging heads."""
+        return len(self._segments) > MAX_GROWTH_FACTOR * self.sizes.segments
 
     @property
     def is_filling(self) -> bool:
-        """Whether it has half of that: what can go elsewhere should, for those who are behind."""
-        return 2 * len(self._segments) > MOST_TIMES * self.sizes.segments
+        """Whether the log is over half its limit, so that file data should bypass it."""
+        return 2 * len(self._segments) > MAX_GROWTH_FACTOR * self.sizes.segments
 
     def free_bytes(self) -> int:
-        """On its disk."""
+        """Return the free space on the log's disk."""
         with grid_errors(self._folder):
             return self._disk.space(self._folder)[1]
 
     # Reading and writing
 
-    def read(self, from_index: int, limit: int) -> list[Logged]:
-        """Entries from `from_index` on, as many as there are, up to `limit` and to some MiB.
+    def read(self, from_index: int, limit: int) -> list[EncodedEntry]:
+        """Return up to `limit` entries from `from_index` on, stopping after about 16 MiB.
 
-        :raises IntegrityError: where they are not as they were written, or were compacted away.
+        :raises IntegrityError: if the entries are corrupt or have been compacted away.
         """
         if from_index > self.last_index:
             return []
         if from_index < self.first_index:
-            raise IntegrityError(f"the log begins only at {self.first_index}", self._folder)
-        found: list[Logged] = []
+            raise IntegrityError(
+                f"the log has been compacted, and starts at entry {self.first_index}", self._folder
+            )
+        found: list[EncodedEntry] = []
         size = 0
         with grid_errors(self._folder), closing(self._entries(from_index)) as entries:
             for entry in islice(entries, limit):
@@ -168,13 +176,14 @@ class Journal:
                     break
         return found
 
-    def append(self, entries: Sequence[Logged]) -> None:
-        """Add one group of at least one entry; when this returns it is on stable storage (R16).
+    def append(self, entries: Sequence[EncodedEntry]) -> None:
+        """Append one non-empty group, and return once it is on stable storage (R16).
 
-        After a failure the journal takes nothing any more: what is on disk is not known then.
+        After a failure the journal rejects all writes, because the contents of the disk are
+        unknown.
 
-        :raises Busy: where it needs another descriptor and there is none; nothing was done then.
-        :raises DiskFailed: where it could not be written and synced.
+        :raises Busy: if no file descriptor is available; nothing was written.
+        :raises DiskFailed: if the group could not be written and synced.
         """
         assert entries[0].index == self.last_index + 1, (entries[0].index, self.last_index)
         group = encode_group(entries)
@@ -182,31 +191,31 @@ class Journal:
         is_over = (
             segment is None or segment.end >= self.sizes.segment_bytes or segment.version < version
         )
-        with self._or_refuse(opens=is_over or self._file is None):
+        with self._writing(opens=is_over or self._file is None):
             if segment is not None and is_over and segment.first_index == entries[0].index:
-                self._rewrite(segment, entries)  # nothing is in it, and it has the name
+                self._rewrite(segment, entries)  # it is empty and already has this name
             elif segment is None or is_over:
                 self._begin_segment(entries[0].index, group, version)
             else:
                 if self._file is None:
                     self._file = self._disk.open(segment.path, writable=True)
                 self._file.pwrite_synced([group], segment.end)
-                segment.add(written(group, segment.end))
+                segment.add(describe_group(group, segment.end))
 
-    def write_ahead(self) -> bool:
-        """Write some zeros where the next groups will go (:mod:`filegrid.head.log.preallocation`).
+    def preallocate(self) -> bool:
+        """Write zeros where the next groups will go (:mod:`filegrid.head.log.preallocation`).
 
-        :returns: whether it did: not where there are enough, or the disk has no room for them; nor
-            in a segment to which nothing was appended since it was opened or cut.
-        :raises DiskFailed: as :meth:`append` does.
+        :returns: whether any were written. None are if enough space is preallocated, the disk is
+            full, or nothing was appended since the segment was opened or truncated.
+        :raises DiskFailed: if the write or sync fails.
         """
         if (file := self._file) is None:
             return False
         length = min(MAX_ZEROS_BYTES, self.sizes.ahead_bytes)
-        most = min(self._segments[-1].end + self.sizes.ahead_bytes, self.sizes.segment_bytes)
-        with self._or_refuse(opens=False):
+        max_size = min(self._segments[-1].end + self.sizes.ahead_bytes, self.sizes.segment_bytes)
+        with self._writing(opens=False):
             size = file.size()
-            if not size < size + length <= most:
+            if not size < size + length <= max_size:
                 return False
             try:
                 with grid_errors(self._folder):
@@ -217,17 +226,17 @@ class Journal:
         return True
 
     def truncate_from(self, index: int) -> None:
-        """Take back the entries from `index` on, which were never committed.
+        """Discard the uncommitted entries from `index` on.
 
-        At every moment the log on disk is whole: first go the later segments, the last first,
-        then the one that is cut is replaced by a shorter copy.
+        The log on disk stays valid throughout: later segments are removed in reverse order, and
+        then the segment that contains `index` is replaced by a shorter copy.
 
-        :raises DiskFailed: as :meth:`append` does.
+        :raises DiskFailed: if a write or sync fails.
         """
         if index > self.last_index:
             return
         assert index >= self.first_index, (index, self.first_index)
-        with self._or_refuse():
+        with self._writing():
             self._close_file()
             while self._segments[-1].first_index > index:
                 self._remove(self._segments.pop())
@@ -235,32 +244,32 @@ class Journal:
             first, offset = old.group_with(index)
             with closing(self._disk.open(old.path)) as file:
                 cut = list(islice(old.read(file, first), index - first))
-                # Groups before it stay as they are: a reader takes each whole, and makes objects of
-                # all that is in it.
+                # Keep the earlier groups separate, because a reader loads and parses a whole group
+                # at once.
                 before = file.pread(offset, 0) if first > old.first_index else b""
             self._rewrite(old, cut, before)
 
     def compact_below(self, index: int) -> None:
-        """Remove the segments that hold only entries below `index`; never the last one.
+        """Remove the segments, except the last, that hold only entries below `index`.
 
-        The caller knows that the state up to there is on stable storage (R8).
+        The caller must have made the state durable up to that index (R8).
 
-        :raises DiskFailed: as :meth:`append` does.
+        :raises DiskFailed: if a removal or sync fails.
         """
-        with self._or_refuse():
+        with self._writing():
             while len(self._segments) > 1 and self._segments[0].last_index < index:
                 self._remove(self._segments.pop(0))
 
     def begin_at(self, index: int) -> None:
-        """Drop all entries; the next one is `index`. The state has all that was before it.
+        """Discard all entries and restart the log at `index`. The state must cover earlier ones.
 
-        :raises DiskFailed: as :meth:`append` does.
+        :raises DiskFailed: if a write or sync fails.
         """
-        with self._or_refuse():
+        with self._writing():
             self._close_file()
             while self._segments:
                 self._remove(self._segments.pop())
-            path = path_of(self._folder, index)
+            path = segment_path(self._folder, index)
             with closing(self._disk.create(path)) as file:
                 file.pwrite([encode_header(index)], 0)
                 file.datasync()
@@ -272,23 +281,23 @@ class Journal:
             self._close_file()
 
     def _begin_segment(self, first_index: int, group: bytearray, version: int) -> None:
-        if self._file is not None:  # in any segment but the last, zeros are damage (R3)
+        if self._file is not None:  # only the last segment may end with zeros (R3)
             _cut(self._file, self._segments[-1].end)
         self._close_file()
-        path = path_of(self._folder, first_index)
+        path = segment_path(self._folder, first_index)
         self._file = self._disk.create(path)
         self._file.pwrite([encode_header(first_index, version), group], 0)
         self._file.datasync()
         self._disk.sync_folder(self._folder)
         segment = Segment(path, first_index, version)
-        segment.add(written(group, segment.end))
+        segment.add(describe_group(group, segment.end))
         self._segments.append(segment)
 
-    def _rewrite(self, last: Segment, entries: Sequence[Logged], before: bytes = b"") -> None:
-        """Put another segment in place of the last one, in one step.
+    def _rewrite(self, last: Segment, entries: Sequence[EncodedEntry], before: bytes = b"") -> None:
+        """Atomically replace the last segment.
 
-        :param entries: its last group, or none.
-        :param before: what it has before that, of the old one's bytes; without any it begins anew.
+        :param entries: the new segment's last group, which may be empty.
+        :param before: the bytes to keep from the old segment; if empty, a new header is written.
         """
         self._close_file()
         data = before or encode_header(last.first_index, version_for(entries))
@@ -301,28 +310,29 @@ class Journal:
 
     def _remove(self, segment: Segment) -> None:
         self._disk.remove(segment.path)
-        self._disk.sync_folder(self._folder)  # each by itself: a crash must leave no gap
+        self._disk.sync_folder(self._folder)  # sync each removal, so that a crash leaves no gap
 
     def _close_file(self) -> None:
         file, self._file = self._file, None
         if file is not None:
             file.close()
 
-    def _entries(self, from_index: int) -> Generator[Logged, None, None]:
+    def _entries(self, from_index: int) -> Generator[EncodedEntry, None, None]:
         for segment in self._segments:
             if segment.last_index >= from_index:
                 with closing(self._disk.open(segment.path)) as file:
                     yield from segment.read(file, from_index)
 
     @contextmanager
-    def _or_refuse(self, *, opens: bool = True) -> Iterator[None]:
-        """A failure is for good: what a failed write left on disk is not known (R16).
+    def _writing(self, *, opens: bool = True) -> Iterator[None]:
+        """Make any failure permanent, since a failed write leaves the disk state unknown (R16).
 
-        :param opens: whether descriptors are needed; for want of one nothing is begun.
+        :param opens: whether the block needs a file descriptor. If none is available, it is not
+            run.
         """
         if self._failed:
             raise DiskFailed(
-                "the log could not be written before", self._folder, advice="start the head again"
+                "an earlier write to the log failed", self._folder, advice="restart the head"
             )
         with grid_errors(self._folder):
             if opens:
@@ -338,6 +348,6 @@ def _cut(file: File, end: int) -> None:
         file.datasync()
 
 
-def path_of(folder: str, first_index: int) -> str:
-    """Of the segment that begins with this entry; their order is that of the entries."""
+def segment_path(folder: str, first_index: int) -> str:
+    """Return the path of the segment that starts at an index. Paths sort in log order."""
     return f"{folder}/{first_index:020}{_SUFFIX}"

@@ -1,8 +1,8 @@
-"""Zeros behind the end of the log, written while nothing else is.
+"""Preallocate the log by writing zeros after its end while the head is idle.
 
-To sync what makes a file longer, a file system has to find blocks and record them as well. In the
-place of zeros only the bytes go to the disk, which takes half as long. Where changes come without a
-pause the zeros run out, and the file grows as any other: they never take the disk from changes.
+To sync a write that extends a file, the file system must also allocate and record blocks.
+Overwriting zeros writes only the data, which takes half as long. Under continuous load the zeros
+run out and the file grows normally, so preallocation never competes with changes for the disk.
 """
 
 from __future__ import annotations
@@ -11,16 +11,16 @@ from filegrid.head.log.head_log import HeadLog
 from filegrid.net.tasks import Tasks
 
 
-class Ahead:
-    """Of one head, whatever its part."""
+class Preallocator:
+    """The background task that preallocates the log, on leaders and followers alike."""
 
     def __init__(self, log: HeadLog) -> None:
         self._log = log
         self._seen_index = self._done_index = -1
-        self._tasks = Tasks("writing ahead of the log", log.ends)
+        self._tasks = Tasks("preallocating the log", log.ends)
 
     def turn(self) -> None:
-        """Begin, where nothing came since the last turn."""
+        """Start preallocating if nothing was appended since the previous call."""
         index = self._log.last_index
         is_quiet, self._seen_index = index == self._seen_index, index
         if is_quiet and index != self._done_index and not len(self._tasks):
@@ -28,6 +28,6 @@ class Ahead:
 
     async def _write(self, index: int) -> None:
         while index == self._log.last_index and self._log.is_roomy():
-            if not await self._log.write_ahead():
+            if not await self._log.preallocate():
                 self._done_index = index
                 return

@@ -1,14 +1,13 @@
-"""The leader's log on its way to the other heads, and what that commits.
+"""Replicate the leader's log to the other heads, and advance the commit index.
 
-Entries are sent as they come, also while earlier messages are not answered: where the other head
-is far away, or its disk slow, several are on their way. They arrive in order, as they travel over
-one link, and the other head takes them one after the other. As long as it is not known to follow,
-because it was not asked yet, refused, or did not answer, one message at a time looks for the place
-from which on its log is to be made ours.
+Replication is pipelined: several messages can be in flight to a distant or slow follower. They
+share one link, so they arrive and are processed in order. While a follower's position is unknown,
+because it is new, rejected a message or did not respond, the leader probes with one message at a
+time for the point where their logs match.
 
-A head without a vote gets only what is committed. Otherwise one that is being removed could be the
-only one to hear of that before the leader is lost: the others, who may still need its vote, would
-not get it for their shorter logs, and it would not stand, as it has none.
+A non-voting head receives only committed entries. Otherwise a head that is being removed could be
+the only one to receive its removal before the leader fails. It would then deny the others its vote,
+which they may need, because their logs are shorter, and it would not stand for election itself.
 """
 
 from __future__ import annotations
@@ -22,9 +21,9 @@ from twisted.logger import Logger
 
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, IntegrityError, NoSpace
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.head_log import HeadLog
-from filegrid.head.log.rollback import Facts, RollbackDetector
+from filegrid.head.log.rollback import DiskProgress, RollbackDetector
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
 from filegrid.protocol.connection import Written
@@ -33,43 +32,48 @@ from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Runtime
 
 MAX_ENTRIES = 256
-"""In one message; with 1 MiB groups, below the limit of a frame."""
+"""The most entries per message. Together with `MAX_BYTES`, a message fits in a frame."""
 
 MAX_BYTES = 1024 * 1024
 
-MAX_UNANSWERED = 4
-"""Messages to one head; what comes meanwhile gathers for the next."""
+MAX_IN_FLIGHT = 4
+"""The most messages in flight to one head. Further entries are batched into the next."""
 
 _ENTRIES = tag(wire.AppendEntries.ENTRIES_FIELD_NUMBER)
 
 ANSWER_SECONDS = 5.0
-AGAIN_SECONDS = 0.05
-"""After a failure; a head that comes back is behind no longer than that."""
+RETRY_SECONDS = 0.05
+"""The retry delay after a failure, which is also how soon a returning head is served."""
 
-ROOM_SECONDS = 5.0
-"""After one of the two had no room for the whole state: somebody has to make it."""
+NO_SPACE_RETRY_SECONDS = 5.0
+"""The retry delay after either head had no disk space for a snapshot."""
 
-OBEY_SECONDS = 0.005
-"""A head that does not obey yet is about to hear who was elected; then all wait for it."""
+FIRST_RETRY_SECONDS = 0.005
+"""The first retry delay for a head that has not accepted this leader yet. It is short because the
+election result is about to arrive, and commits may be waiting for that head.
+"""
 
-TELL_SECONDS = 0.02
-"""After which followers learn of a commit that no later entry told them of, or after twice as long.
-Entries never wait."""
+COMMIT_NOTICE_SECONDS = 0.02
+"""The delay, or up to twice it, before a commit index that no later entry carried is sent by
+itself. Entries are never delayed.
+"""
 
 _log = Logger()
 
 
 @dataclass(slots=True)
 class _Peer:
-    """:ivar link: the last that led to it.
-    :ivar matched: the other's log is ours up to here, on its stable storage.
-    :ivar next_index: of what is to be sent next.
-    :ivar follows: whether the last answer was that it took what was sent.
-    :ivar leap: how many entries are left out on the way back to where both logs are alike.
-    :ivar unanswered: messages.
-    :ivar told_commit: by what was sent last.
-    :ivar again_seconds: after which one that does not obey is asked again.
-    :ivar news: what its sending waits for, where there is nothing to send.
+    """The replication progress of one follower.
+
+    :ivar link: the most recent link to the follower.
+    :ivar matched: the index up to which its log matches ours and is on stable storage.
+    :ivar next_index: the index of the next entry to send.
+    :ivar follows: whether it accepted the last message.
+    :ivar leap: how many entries to skip when searching backwards for the matching point.
+    :ivar unanswered: the number of messages in flight.
+    :ivar told_commit: the commit index in the last message sent.
+    :ivar again_seconds: the retry delay while it does not accept this leader.
+    :ivar news: wakes its sender, which waits while there is nothing to send.
     """
 
     member: Member
@@ -78,32 +82,32 @@ class _Peer:
     matched: int = 0
     follows: bool = False
     leap: int = 0
-    unanswered: int = 0
-    told_commit: int = 0
-    again_seconds: float = OBEY_SECONDS
-    news: Deferred[None] | None = None
+    in_flight: int = 0
+    sent_commit: int = 0
+    retry_seconds: float = FIRST_RETRY_SECONDS
+    wakeup: Deferred[None] | None = None
     lacks_room: bool = False
     certificate_expires_ms: int = 0
 
     @property
     def takes_more(self) -> bool:
-        return self.unanswered < (MAX_UNANSWERED if self.follows else 1)
+        return self.in_flight < (MAX_IN_FLIGHT if self.follows else 1)
 
 
-def committed(matched: dict[Member, int], voters: Collection[Member]) -> int:
-    """The highest index that a majority of the voters holds."""
+def quorum_index(matched: dict[Member, int], voters: Collection[Member]) -> int:
+    """Return the highest index that a majority of the voters has."""
     held = sorted([matched.get(voter, 0) for voter in voters])
     return held[(len(held) - 1) // 2] if held else 0
 
 
 def _resume(peer: _Peer) -> None:
-    news, peer.news = peer.news, None
-    if news is not None and not news.called:  # by being cancelled
-        news.callback(None)
+    wakeup, peer.wakeup = peer.wakeup, None
+    if wakeup is not None and not wakeup.called:  # already called if it was cancelled
+        wakeup.callback(None)
 
 
-def _fitting(entries: Sequence[Logged]) -> int:
-    """How many go into one message; at least one."""
+def _fitting(entries: Sequence[EncodedEntry]) -> int:
+    """Return how many of the entries fit in one message; at least one."""
     size = 0
     for count, entry in enumerate(entries):
         size += len(entry.data)
@@ -114,7 +118,10 @@ def _fitting(entries: Sequence[Logged]) -> int:
 
 @dataclass(frozen=True, slots=True)
 class _Message:
-    """:ivar first: the index of its first entry, or of the one that would be next."""
+    """A serialized AppendEntries request.
+
+    :ivar first: the index of its first entry, or of the next entry if it has none.
+    """
 
     first: int
     count: int
@@ -122,22 +129,24 @@ class _Message:
     request: Written
 
 
-def _with(request: wire.AppendEntries, entries: Sequence[Logged]) -> Written:
-    """The request with these entries, whose bytes are copied once: with many short files they are
-    most of what a leader has to send."""
+def _serialize(request: wire.AppendEntries, entries: Sequence[EncodedEntry]) -> Written:
+    """Serialize a request with its entries, copying their bytes only once.
+
+    With many inline files, entries are most of what a leader sends.
+    """
     pieces = [request.SerializeToString()]
     for one in entries:
         pieces += embed(_ENTRIES, len(one.data)), one.data
     return Written(request.DESCRIPTOR, b"".join(pieces))
 
 
-class Shipping:
-    """One term's sending, to everybody who votes or wants to.
+class LogReplicator:
+    """The replication of the log to all voting and joining heads during one term.
 
-    :param first_index: of this epoch; only an entry of the leader's own epoch commits itself and
-        what is before it (R4; Ongaro 2014, 3.6.2).
-    :param link_to: the link to a head in its present incarnation, where it is up, and the head can
-        read the log.
+    :param first_index: the first index of this epoch. Only an entry of the leader's own epoch
+        commits itself and the entries before it (R4; Ongaro 2014, 3.6.2).
+    :param link_to: returns the link to a head's current incarnation, if it is up and the head's
+        release can read the log.
     """
 
     def __init__(
@@ -161,10 +170,10 @@ class Shipping:
         self._install = install
         self._rollback = rollback
         self._peers: dict[Member, _Peer] = {}
-        self._tasks = Tasks("shipping the log", log.ends)
+        self._tasks = Tasks("replicating the log", log.ends)
         self._ended = False
-        self._telling: IDelayedCall | None = None
-        self._overdue_commit = 0  # whom no entry tells of this one by now gets a message for it
+        self._commit_timer: IDelayedCall | None = None
+        self._overdue_commit = 0  # peers below this commit index need a message
         self._made: tuple[tuple[int, ...], _Message] | None = None
 
     @property
@@ -172,16 +181,16 @@ class Shipping:
         return self._log.voters
 
     def matched(self, member: Member) -> int:
-        """Up to where this head's log is known to be ours."""
+        """Return the index up to which a head's log is known to match the leader's."""
         if member == self._me:
             return self._log.position.index
         peer = self._peers.get(member)
         return peer.matched if peer is not None else 0
 
     def lacks_room(self, is_short: bool) -> bool:
-        """Whether those that have room for more names are no majority.
+        """Return whether no majority of the voters has disk space for more metadata.
 
-        :param is_short: whether this head has none.
+        :param is_short: whether this head is short of space.
         """
         short = {member for member, peer in self._peers.items() if peer.lacks_room}
         if is_short:
@@ -190,141 +199,149 @@ class Shipping:
 
     @property
     def others_have_room(self) -> bool:
-        """Whether none of the heads that can be reached is short of it."""
+        """Whether all other reachable heads have enough disk space."""
         return not any(
             peer.lacks_room and self._link_to(member) for member, peer in self._peers.items()
         )
 
     def certificate_expiries(self) -> list[tuple[str, int]]:
-        """When those of the other heads expire, in milliseconds since 1970; 0 where unknown."""
+        """Return each follower's certificate expiry in Unix milliseconds, or 0 if unknown."""
         return [(member.name, peer.certificate_expires_ms) for member, peer in self._peers.items()]
 
     def serve(self, members: Collection[Member]) -> None:
-        """Ship to these from now on, and to no others."""
+        """Replicate to exactly these heads from now on."""
         for member in set(self._peers) - set(members):
-            _resume(self._peers.pop(member))  # to see that it is to end
-        for member in sorted(members, key=lambda one: one.name):  # in order: every run is alike
+            _resume(self._peers.pop(member))  # wake its sender so that it exits
+        for member in sorted(members, key=lambda one: one.name):  # sorted for determinism
             if member != self._me and member not in self._peers:
                 peer = self._peers[member] = _Peer(member, self._log.last_index + 1)
                 self._tasks.begin(self._ship(peer))
         for peer in self._peers.values():
             link = self._link_to(peer.member)
             if link is not None and link is not peer.link:
-                # It may have started again, and not know what is committed.
+                # The head may have restarted and lost its commit index.
                 peer.link, peer.follows = link, False
         self.tell()
 
     def tell(self) -> None:
-        """There is something new to ship."""
+        """Update the commit index and send any new entries."""
         self.count()
         self._wake()
 
     def count(self) -> None:
-        """See what a majority holds by now."""
+        """Advance the commit index to the highest entry that a majority has."""
         commit_index, voters = self._log.commit_index, self._log.voters
         if self._ended or commit_index == self._log.last_index:
             return
-        index = committed({voter: self.matched(voter) for voter in voters}, voters)
+        index = quorum_index({voter: self.matched(voter) for voter in voters}, voters)
         if max(self._first_index, commit_index + 1) <= index:
             self._log.commit_to(index)
-            self._tell_in_time()
+            self._schedule_commit_notice()
             self._wake()
 
     def _wake(self) -> None:
-        """Go on sending to those for whom there is something."""
+        """Wake the senders that have something to send."""
         for peer in list(self._peers.values()):
-            if peer.news is not None and self._has_news_for(peer):
+            if peer.wakeup is not None and self._has_work_for(peer):
                 _resume(peer)
 
     def followed(self) -> int:
-        """Up to where nobody needs the log who can be reached: the last entry that a head has says
-        whether the next one fits there."""
+        """Return the index up to which no reachable follower needs the log.
+
+        A follower's last entry is retained too, because the next append is checked against it.
+        """
         reached = (peer for peer in self._peers.values() if self._link_to(peer.member) is not None)
         return min((peer.matched - 1 for peer in reached), default=self._log.last_index)
 
     def end(self) -> None:
-        """Count nothing any more: from now on the log here may be another leader's."""
+        """Stop committing, because the local log may now receive another leader's entries."""
         self._ended = True
 
     async def ended(self) -> None:
-        """Return once nothing is being sent any more."""
+        """Wait until all senders have stopped."""
         await self._tasks.stop()
-        if self._telling is not None:
-            self._telling.cancel()
-            self._telling = None
+        if self._commit_timer is not None:
+            self._commit_timer.cancel()
+            self._commit_timer = None
 
     async def _ship(self, peer: _Peer) -> None:
         while self._peers.get(peer.member) is peer and not self._ended:
-            if not self._has_news_for(peer):
-                peer.news = Deferred()
-                await peer.news
+            if not self._has_work_for(peer):
+                peer.wakeup = Deferred()
+                await peer.wakeup
                 continue
             link = self._link_to(peer.member)
             if link is None:
-                await self._runtime.sleep(AGAIN_SECONDS)
+                await self._runtime.sleep(RETRY_SECONDS)
                 continue
             try:
                 await self._send(link, peer)
             except NoSpace as error:
-                _log.warn("{peer} stays behind: {error}", peer=peer.member, error=error)
-                await self._runtime.sleep(ROOM_SECONDS)
+                _log.warn(
+                    "cannot send a snapshot to {peer}: {error}", peer=peer.member, error=error
+                )
+                await self._runtime.sleep(NO_SPACE_RETRY_SECONDS)
             except GridError as error:
-                _log.info("{peer} does not follow yet: {error}", peer=peer.member, error=error)
-                await self._runtime.sleep(AGAIN_SECONDS)
+                _log.info(
+                    "cannot replicate the log to {peer} yet: {error}", peer=peer.member, error=error
+                )
+                await self._runtime.sleep(RETRY_SECONDS)
 
     def _last_for(self, member: Member) -> int:
-        """The last entry that may be shipped to it now."""
+        """Return the last index that may be sent to a head now."""
         return self._log.last_index if member in self.voters else self._log.commit_index
 
-    def _has_news_for(self, peer: _Peer) -> bool:
-        """Whether a message is to go to it now: for entries, for a commit of which none told in
-        time, or to find out where its log is like ours."""
+    def _has_work_for(self, peer: _Peer) -> bool:
+        """Return whether a follower is due a probe, new entries or an overdue commit index."""
         return peer.takes_more and (
             not peer.follows
             or peer.next_index <= self._last_for(peer.member)
-            or peer.told_commit < self._overdue_commit
+            or peer.sent_commit < self._overdue_commit
         )
 
-    def _tell_in_time(self) -> None:
-        """One timer for many commits: a reactor wakes up for those that were taken back, too."""
-        if self._telling is None:
-            self._telling = self._runtime.clock.callLater(
-                TELL_SECONDS, self._fall_due, self._log.commit_index
+    def _schedule_commit_notice(self) -> None:
+        """Schedule one timer for many commits: even a cancelled timer wakes the reactor."""
+        if self._commit_timer is None:
+            self._commit_timer = self._runtime.clock.callLater(
+                COMMIT_NOTICE_SECONDS, self._fall_due, self._log.commit_index
             )
 
     def _fall_due(self, commit_index: int) -> None:
-        self._telling = None
+        self._commit_timer = None
         self._overdue_commit = commit_index
         if commit_index < self._log.commit_index and not self._ended:
-            self._tell_in_time()
+            self._schedule_commit_notice()
         self._wake()
 
     async def _send(self, link: Link, peer: _Peer) -> None:
         first = peer.next_index
         try:
             prev_epoch = await self._log.epoch_before(first)
-            most = min(MAX_ENTRIES, max(0, self._last_for(peer.member) + 1 - first))
-            entries = await self._log.entries_from(first, most)
+            limit = min(MAX_ENTRIES, max(0, self._last_for(peer.member) + 1 - first))
+            entries = await self._log.entries_from(first, limit)
         except IntegrityError:
             prev_epoch = None
         if self._ended or peer.next_index != first or self._link_to(peer.member) is not link:
-            # What was read may be of two logs, before and after another leader's entries; an answer
-            # said meanwhile that something else is to be sent; or the other cannot read this.
+            # During the reads another leader may have rewritten the log, a response may have moved
+            # next_index, or the follower may have become unable to read these entries.
             return
         if prev_epoch is None:
-            # Its log ends before ours begins.
+            # The follower needs entries that were compacted away, so send a snapshot.
             peer.matched = await self._install(link, self._epoch)
             peer.next_index = peer.matched + 1
             return
         message = self._message(first, prev_epoch, entries)
         peer.next_index += message.count
-        peer.told_commit = message.commit_index
-        peer.unanswered += 1
+        peer.sent_commit = message.commit_index
+        peer.in_flight += 1
         self._tasks.begin(self._ask(link, peer, message))
 
-    def _message(self, first: int, prev_epoch: int, entries: Sequence[Logged]) -> _Message:
-        """With as many of these as fit. Heads that are sent the same, as they are mostly, share it:
-        within a term this log only grows."""
+    def _message(self, first: int, prev_epoch: int, entries: Sequence[EncodedEntry]) -> _Message:
+        """Build a message with as many of the entries as fit.
+
+        Followers usually need the same message and can share it, because the log only grows within
+        a term.
+        """
         commit_index = self._log.commit_index
         held_index = min(commit_index, self._log.position.index)
         made_of = first, len(entries), commit_index, held_index
@@ -340,14 +357,14 @@ class Shipping:
             )
             self._made = (
                 made_of,
-                _Message(first, len(entries), commit_index, _with(request, entries)),
+                _Message(first, len(entries), commit_index, _serialize(request, entries)),
             )
         return self._made[1]
 
     async def _ask(self, link: Link, peer: _Peer, message: _Message) -> None:
-        """Send it, and go by the answer: entries count for a majority once they are taken."""
+        """Send a message, and update the follower's progress from the response."""
         try:
-            # At once, before this head's own disk is at work: that is done sooner than the other's.
+            # Send now, before the local sync starts: the follower's round trip takes longer.
             answer = await link.call(
                 message.request, wire.Appended, timeout_seconds=ANSWER_SECONDS, at_once=True
             )
@@ -359,21 +376,23 @@ class Shipping:
                 peer.next_index = max(peer.next_index, peer.matched + 1)
                 self.count()
                 held_index = min(peer.matched, self._log.commit_index)
-                self._rollback.hear(link, Facts(log_index=held_index))
+                self._rollback.hear(link, DiskProgress(log_index=held_index))
             elif answer.obeyed:
                 hint = min(peer.next_index, message.first - 1, answer.last_index + 1)
-                # Twice as far each time: a former leader may have thousands that nobody else has.
-                # But not beyond the beginning of our log: that would take the whole state.
+                # Back off exponentially, since a former leader can have thousands of conflicting
+                # entries. Stop at the start of our log, to avoid needing a snapshot.
                 peer.next_index = max(1, hint - peer.leap, min(hint, self._log.first_index + 1))
                 peer.leap = 2 * peer.leap + 1
             else:
                 peer.next_index = min(peer.next_index, message.first)
-                await self._runtime.sleep(peer.again_seconds)  # the election tells who is right
-                peer.again_seconds = min(2 * peer.again_seconds, AGAIN_SECONDS)
+                await self._runtime.sleep(peer.retry_seconds)  # wait for the election result
+                peer.retry_seconds = min(2 * peer.retry_seconds, RETRY_SECONDS)
         except GridError as error:
-            # It may have come or not: again from there.
+            # The message may or may not have arrived, so resend from its first entry.
             peer.follows, peer.next_index = False, min(peer.next_index, message.first)
-            _log.info("{peer} does not follow yet: {error}", peer=peer.member, error=error)
-            await self._runtime.sleep(AGAIN_SECONDS)
-        peer.unanswered -= 1
+            _log.info(
+                "cannot replicate the log to {peer} yet: {error}", peer=peer.member, error=error
+            )
+            await self._runtime.sleep(RETRY_SECONDS)
+        peer.in_flight -= 1
         self._wake()

@@ -1,6 +1,6 @@
-"""One file of the journal: a header, then groups of entries.
+"""The format of a journal segment: a header followed by groups of entries.
 
-A segment begins with a header of 32 bytes; numbers are big-endian::
+A segment starts with a 32-byte header. All numbers are big-endian::
 
     offset  length
          0       6  b"FGJRNL"
@@ -8,7 +8,7 @@ A segment begins with a header of 32 bytes; numbers are big-endian::
          8       8  index of the first entry
         16      16  checksum: BLAKE3 of bytes 0 to 15, cut to 16 bytes
 
-After it come groups, each written and synced at once::
+The groups follow, each written and synced as a unit::
 
     offset  length
          0       4  b"FGgp"
@@ -19,7 +19,7 @@ After it come groups, each written and synced at once::
         32      16  checksum: BLAKE3 of bytes 0 to 31 and the payload, cut to 16 bytes
         48          payload: for each entry 4 bytes of length and a journal_pb2.Entry
 
-The last segment may end with zeros, which every release cuts as it does a torn group.
+The last segment may end with zeros, which every release truncates like a torn group.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ from blake3 import blake3
 
 from filegrid.errors import GridError, IntegrityError, UnsupportedVersion
 from filegrid.formats import LOG
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.model import hash_into
 from filegrid.runtime import File
 from filegrid.storage.data_folder import BEGIN_ANEW
 
 MAX_GROUP_BYTES = 128 * 1024 * 1024
-"""Well above what the ledger gathers or one command may have; a length above it is damage."""
+"""The largest valid group, well above any commit group or command. A larger one is corrupt."""
 
 _HEADER = struct.Struct(">6sHQ")
 _GROUP = struct.Struct(">4sIQQQ")
@@ -53,9 +53,9 @@ _GROUP_BYTES = _GROUP.size + _CHECKSUM_BYTES
 
 
 class DamagedLog(IntegrityError):
-    """A log that cannot be trusted from here on.
+    """The error for a log that is corrupt from some offset on.
 
-    :ivar offset: in the segment `subject`; what is before it is whole.
+    :ivar offset: the offset in the segment `subject` up to which the log is intact.
     """
 
     def __init__(self, path: str, offset: int) -> None:
@@ -70,9 +70,12 @@ def _checksum(*pieces: bytes | memoryview) -> bytes:
     return hasher.digest(_CHECKSUM_BYTES)
 
 
-def version_for(entries: Sequence[Logged]) -> int:
-    """The lowest version of a segment that may hold these. The first release would pass over an
-    entry that raises the level, and misread what follows: it has to refuse the whole log."""
+def version_for(entries: Sequence[EncodedEntry]) -> int:
+    """Return the lowest segment version that may hold these entries.
+
+    The first release would skip an entry that raises the level and misread the rest, so it must be
+    made to reject the whole log.
+    """
     return 2 if any(one.entry.command.HasField("raise_level") for one in entries) else 1
 
 
@@ -81,14 +84,15 @@ def encode_header(first_index: int, version: int = 1) -> bytes:
     return header + _checksum(header)
 
 
-def encode_group(entries: Sequence[Logged]) -> bytearray:
-    """One group of at least one entry."""
+def encode_group(entries: Sequence[EncodedEntry]) -> bytearray:
+    """Serialize a non-empty group of entries."""
     payload = [piece for one in entries for piece in (_LENGTH.pack(len(one.data)), one.data)]
     length = sum(map(len, payload))
     assert length <= MAX_GROUP_BYTES, length
     first, last = entries[0], entries[-1]
     head = _GROUP.pack(_GROUP_MAGIC, length, first.index, last.index, last.epoch)
-    # What is hashed lies in one piece at first, and then its head makes room for the checksum.
+    # Hash the header and payload in one contiguous piece, then shift the header to fit the
+    # checksum.
     group = bytearray().join([bytes(_CHECKSUM_BYTES), head, *payload])
     group[:_GROUP_BYTES] = head + _checksum(memoryview(group)[_CHECKSUM_BYTES:])
     return group
@@ -96,7 +100,7 @@ def encode_group(entries: Sequence[Logged]) -> bytearray:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """What the head of a group says."""
+    """The decoded header of a group, with its position in the segment."""
 
     offset: int
     end: int
@@ -106,7 +110,7 @@ class Group:
 
 
 class Segment:
-    """What is known of a segment's groups; the bytes stay on disk."""
+    """The in-memory index of a segment's groups. The entries stay on disk."""
 
     def __init__(self, path: str, first_index: int, version: int = 1) -> None:
         self.path = path
@@ -115,12 +119,12 @@ class Segment:
         self.last_index = first_index - 1
         self.last_epoch = 0
         self.end = _HEADER_BYTES
-        """Where the next group goes."""
+        """The offset at which the next group is written."""
         self._firsts = array("Q")
         self._offsets = array("Q")
 
     def add(self, group: Group) -> None:
-        """Note a group that is on disk at :attr:`end`."""
+        """Add a group that was written at :attr:`end` to the index."""
         self._firsts.append(group.first_index)
         self._offsets.append(group.offset)
         self.last_index = group.last_index
@@ -128,14 +132,14 @@ class Segment:
         self.end = group.end
 
     def group_with(self, index: int) -> tuple[int, int]:
-        """The first index of the group that has this one, and where it begins."""
+        """Return the first index and the offset of the group that contains an entry."""
         place = bisect_right(self._firsts, index) - 1
         return self._firsts[place], self._offsets[place]
 
-    def read(self, file: File, from_index: int) -> Iterator[Logged]:
-        """The entries from `from_index` on.
+    def read(self, file: File, from_index: int) -> Iterator[EncodedEntry]:
+        """Yield the entries from `from_index` on.
 
-        :raises IntegrityError: where they are not as they were written.
+        :raises IntegrityError: if a group is corrupt.
         """
         place = max(0, bisect_right(self._firsts, from_index) - 1)
         for offset in self._offsets[place:]:
@@ -150,17 +154,17 @@ class Segment:
                     yield entry
 
 
-def _entries(group: bytes) -> Iterator[Logged]:
+def _entries(group: bytes) -> Iterator[EncodedEntry]:
     at = _GROUP_BYTES
     while at < len(group):
         (length,) = _LENGTH.unpack_from(group, at)
         at += _LENGTH.size
-        yield Logged.parse(group[at : at + length])
+        yield EncodedEntry.parse(group[at : at + length])
         at += length
 
 
 def decode_group(data: bytes, offset: int) -> Group | None:
-    """The group at `offset`; None where there is no whole, undamaged one."""
+    """Decode the group at `offset`, or return None if it is incomplete or corrupt."""
     payload_at = offset + _GROUP_BYTES
     if payload_at > len(data):
         return None
@@ -176,31 +180,31 @@ def decode_group(data: bytes, offset: int) -> Group | None:
     return Group(offset=offset, end=end, first_index=first, last_index=last, last_epoch=epoch)
 
 
-def written(group: bytearray, offset: int) -> Group:
-    """Of :func:`encode_group`'s bytes, at `offset`."""
+def describe_group(group: bytearray, offset: int) -> Group:
+    """Describe the output of :func:`encode_group` as written at `offset`."""
     _, length, first, last, epoch = _GROUP.unpack_from(group)
     end = offset + _GROUP_BYTES + length
     return Group(offset=offset, end=end, first_index=first, last_index=last, last_epoch=epoch)
 
 
 def scan(path: str, data: bytes, expected_index: int, *, is_last: bool) -> Segment | None:
-    """What `data`, all of a segment's file, holds.
+    """Verify the contents of a segment file and return its index.
 
-    :param expected_index: the index that its first entry must have; 0 where any will do.
-    :param is_last: whether it is the last segment, whose last group may be torn (R3). What
-        follows :attr:`Segment.end` is then to be cut; None where even the header is torn.
-    :raises IntegrityError: for damage that is no torn end.
-    :raises UnsupportedVersion: for a segment of a later release (R24).
+    :param expected_index: the required index of its first entry, or 0 to accept any.
+    :param is_last: whether this is the last segment, whose last group may be torn (R3). The caller
+        must then truncate it at :attr:`Segment.end`. If the header is torn, None is returned.
+    :raises IntegrityError: for any corruption other than a torn end.
+    :raises UnsupportedVersion: for a segment written by a later release (R24).
     """
     header = data[:_HEADER_BYTES]
     if len(header) < _HEADER_BYTES or _checksum(header[: _HEADER.size]) != header[_HEADER.size :]:
-        if is_last and group_behind(data, 0, expected_index) is None:
+        if is_last and next_intact_group(data, 0, expected_index) is None:
             return None
         raise DamagedLog(path, 0)
     magic, version, first_index = _HEADER.unpack_from(header)
     if magic != _MAGIC or version not in LOG.releases:
         raise UnsupportedVersion(
-            f"the log has version {version}, and this release reads {LOG.newest}",
+            f"the log has format version {version}, but this release reads version {LOG.newest}",
             path,
             advice="run the release that wrote it, or a later one",
         )
@@ -210,8 +214,8 @@ def scan(path: str, data: bytes, expected_index: int, *, is_last: bool) -> Segme
     while segment.end < len(data):
         group = decode_group(data, segment.end)
         if group is None:
-            if is_last and group_behind(data, segment.end, segment.last_index + 1) is None:
-                break  # or else what is broken there is not the last
+            if is_last and next_intact_group(data, segment.end, segment.last_index + 1) is None:
+                break  # a torn end: no valid group follows
             raise DamagedLog(path, segment.end)
         if group.first_index != segment.last_index + 1 or group.last_index < group.first_index:
             raise DamagedLog(path, segment.end)
@@ -219,8 +223,8 @@ def scan(path: str, data: bytes, expected_index: int, *, is_last: bool) -> Segme
     return segment
 
 
-def is_whole(path: str, data: bytes) -> bool:
-    """Whether nothing of a segment is damaged or torn."""
+def is_intact(path: str, data: bytes) -> bool:
+    """Return whether a segment is neither corrupt nor torn."""
     try:
         segment = scan(path, data, 0, is_last=True)
     except GridError:
@@ -228,8 +232,8 @@ def is_whole(path: str, data: bytes) -> bool:
     return segment is not None and data.count(0, segment.end) == len(data) - segment.end
 
 
-def group_behind(data: bytes, offset: int, index: int = 0) -> Group | None:
-    """The first whole group that begins after `offset`, with the entry `index` or a later one."""
+def next_intact_group(data: bytes, offset: int, index: int = 0) -> Group | None:
+    """Return the first intact group after `offset` that starts at entry `index` or later."""
     while (offset := data.find(_GROUP_MAGIC, offset + 1)) >= 0:
         group = decode_group(data, offset)
         if group is not None and group.first_index >= index:
@@ -237,9 +241,9 @@ def group_behind(data: bytes, offset: int, index: int = 0) -> Group | None:
     return None
 
 
-def whole_groups(data: bytes) -> Iterator[list[Logged]]:
-    """The entries of each whole group of a segment, whatever is between them."""
+def intact_groups(data: bytes) -> Iterator[list[EncodedEntry]]:
+    """Yield the entries of each intact group in a segment, skipping corrupt regions."""
     offset = 0
-    while (group := group_behind(data, offset)) is not None:
+    while (group := next_intact_group(data, offset)) is not None:
         yield [*_entries(data[group.offset : group.end])]
         offset = group.end - 1

@@ -1,4 +1,4 @@
-"""Work on the state: in a thread of its own, or at once where that is sooner."""
+"""Run work on the state in its own thread, or directly on the reactor if that is faster."""
 
 from __future__ import annotations
 
@@ -23,44 +23,55 @@ from filegrid.storage.disk import says_full
 T = TypeVar("T")
 
 MAX_APPLIED = 256
-"""Entries in one transaction."""
+"""The most entries applied in one transaction."""
 
-MAX_AT_ONCE = 32
-"""Entries that a leader applies in one turn of the reactor, some milliseconds. Their clients go on
-while it applies the next ones; with fewer each costs more, here and there."""
+MAX_APPLIED_PER_TICK = 32
+"""The most entries that a leader applies in one reactor tick, which takes a few milliseconds.
+
+Their clients proceed while the next entries are applied. Smaller batches cost more per entry, on
+both the leader and the clients.
+"""
 
 HOLD_SECONDS = 0.0
-"""After which a transaction is committed that was left open: once the answers are on their way. A
-head that starts again knows of its state what is so, and of its log not what was committed."""
+"""The delay before an open transaction is committed: just after the responses are sent.
+
+A restarted head can trust its state, but does not know how much of its log was committed.
+"""
 
 SHARED_SECONDS = 0.03
-"""Likewise, at the latest, while more entries are on their way."""
+"""The longest delay before an open transaction is committed while more entries are coming."""
 
 LONG_TURN_SECONDS = 0.05
 SLOW_SECONDS = 10.0
-"""Once few changes took the first and waited in it, as where Linux holds up all who write to a busy
-disk, none are applied in the reactor's thread for the second: the lease is renewed there (R5)."""
+"""How long to keep work off the reactor after it blocked there for `LONG_TURN_SECONDS`.
 
-ROOM_SECONDS = 5.0
-"""After which it is tried again whether a disk has room that had none."""
+That happens when Linux throttles writers to a busy disk, and it endangers the lease, which the
+reactor renews (R5).
+"""
+
+NO_SPACE_RETRY_SECONDS = 5.0
+"""The retry delay after the disk was full."""
 
 _log = Logger()
 
 
 def count_waits() -> float:
-    """How often this thread has waited, for a disk or a lock: not for a processor that others use,
-    which another thread would not get either. No two counts are the same where nobody knows."""
+    """Return how often this thread has blocked on a disk or a lock.
+
+    Waits for a CPU are not counted, since another thread would wait too. If the platform has no
+    such counter, return NaN, which is unequal to every count.
+    """
     if not hasattr(resource, "RUSAGE_THREAD"):
         return math.nan
     return resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
 
 
-class StateWork:
-    """Used in the reactor's thread.
+class StateExecutor:
+    """The scheduler of work on the state, used on the reactor thread.
 
-    :param failure: why this head ends, where it does: the state may lack something then.
-    :param fail: told why it has to.
-    :ivar leads: whether somebody waits here for what is applied.
+    :param failure: returns the head's fatal error, if any. The state may then be incomplete.
+    :param fail: called with an error that must stop the head.
+    :ivar leads: whether this head leads, so that clients are waiting for entries to be applied.
     """
 
     def __init__(
@@ -77,26 +88,26 @@ class StateWork:
         self._namespace = namespace
         self._failure = failure
         self._fail = fail
-        self._in_lane = 0  # works that are under way there
+        self._in_lane = 0  # the number of jobs in flight in the lane
         self._committing: IDelayedCall | None = None
-        self._is_shared = False  # whether that waits for more entries
+        self._is_shared = False  # whether the commit is waiting for more entries
         self._slow_until = -math.inf
         self._full_until = -math.inf
 
     @property
     def most(self) -> int:
-        """Entries that :meth:`apply` takes at a time."""
-        return MAX_AT_ONCE if self._is_quick else MAX_APPLIED
+        """The most entries to pass to :meth:`apply` at a time."""
+        return MAX_APPLIED_PER_TICK if self._applies_on_reactor else MAX_APPLIED
 
     async def apply(self, entries: Sequence[Entry]) -> list[Outcome]:
-        """As :meth:`Namespace.apply`."""
-        if not self._is_quick or not all(is_cheap(entry.command) for entry in entries):
+        """Apply entries to the namespace and return their outcomes."""
+        if not self._applies_on_reactor or not all(is_cheap(entry.command) for entry in entries):
             return await self.run(self._namespace.apply, entries)
         with self._timed():
             return self._namespace.apply(entries, hold=True)
 
     async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """Work on the state in its lane, while this thread reads what was committed."""
+        """Run work in the state lane. Meanwhile the reactor reads the last committed state."""
         self.commit()
         if (failure := self._failure()) is not None:
             raise failure
@@ -108,14 +119,16 @@ class StateWork:
 
     @property
     def was_full(self) -> bool:
-        """Whether there was no room a moment ago: so it is likely still."""
+        """Whether the disk was full recently, and so probably still is."""
         return self._clock.seconds() < self._full_until
 
-    async def run_if_room(self, work: Callable[[], T]) -> T | None:
-        """As :meth:`run`, for what a head can do without. On a full disk it goes on: the log keeps
-        all that the database lacks (R8), and removals go through (R22).
+    async def run_unless_full(self, work: Callable[[], T]) -> T | None:
+        """Run optional work in the state lane, tolerating a full disk.
 
-        :returns: None where the disk is full.
+        The head can continue, because the log retains all that the database lacks (R8), and
+        removals still work (R22).
+
+        :returns: the result, or None if the disk is full.
         """
         try:
             return await self.run(work)
@@ -123,23 +136,28 @@ class StateWork:
             if not says_full(error):
                 raise
         now = self._clock.seconds()
-        if now > self._full_until + ROOM_SECONDS:  # it was not said before
-            _log.error("the disk is full: until there is room the log grows, and is not cut")
-        self._full_until = now + ROOM_SECONDS
+        if (
+            now > self._full_until + NO_SPACE_RETRY_SECONDS
+        ):  # log only the first failure of a series
+            _log.error("the disk is full; the log cannot be compacted until space is freed")
+        self._full_until = now + NO_SPACE_RETRY_SECONDS
         return None
 
     @asynccontextmanager
     async def whole(self) -> AsyncIterator[None]:
-        """Inside, who opens the database finds all that was applied there."""
+        """Keep the database complete, including inline data, while the block copies it."""
         self._namespace.copies += 1
-        try:  # its thread goes on, also where nobody waits for the copy any more
+        try:  # the thread continues even if the caller is cancelled
             await shielded(self.run(self._namespace.complete))
             yield
         finally:
             self._namespace.copies -= 1
 
     def commit_soon(self, *, more_come: bool) -> None:
-        """:param more_come: whether the log has entries that could share the transaction."""
+        """Schedule the commit of the open transaction.
+
+        :param more_come: whether the log has further entries that could share the transaction.
+        """
         if not self._namespace.is_held:
             return
         seconds = SHARED_SECONDS if more_come else HOLD_SECONDS
@@ -150,7 +168,7 @@ class StateWork:
         self._is_shared = more_come
 
     def commit(self) -> None:
-        """Let others who open the state see all that was applied."""
+        """Commit the open transaction, so that other connections see all applied entries."""
         committing, self._committing = self._committing, None
         if committing is not None and committing.active():
             committing.cancel()
@@ -161,8 +179,8 @@ class StateWork:
             self._fail(error)
 
     @property
-    def _is_quick(self) -> bool:
-        """Whether what few wait for is applied at once: to change threads, twice, takes longer."""
+    def _applies_on_reactor(self) -> bool:
+        """Whether cheap entries are applied on the reactor, which saves two thread switches."""
         is_able = self.leads and not self._in_lane and self._failure() is None
         return is_able and self._clock.seconds() >= self._slow_until
 

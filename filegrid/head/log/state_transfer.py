@@ -1,8 +1,8 @@
-"""Sending the whole state to a head that is too far behind, and taking it in.
+"""Send a snapshot of the state to a head that is too far behind, and install it there.
 
-If this head crashes while it takes a state in, the marker tells the next start how far it came: the
-state is replaced in one transaction, and what the log had before it is worth nothing then. Without
-the marker a state that is ahead of the log means a log that lost something (R3).
+A marker file lets a head recover from a crash during installation. The state is replaced in one
+transaction, after which the old log is obsolete. Without the marker, a state that is ahead of the
+log means that the log has lost entries (R3).
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from blake3 import blake3
 from twisted.internet.defer import DeferredLock
 
 from filegrid.errors import IntegrityError, NoSpace
-from filegrid.head.log.corruption import Guard
+from filegrid.head.log.corruption import CorruptionGuard
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import Journal
 from filegrid.head.state import snapshot
@@ -27,17 +27,22 @@ from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
 from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 PIECE_BYTES = 1024 * 1024
-"""In one call, well below the limit of a control frame."""
+"""The snapshot bytes per request, well below the limit of a control frame."""
 
 PIECE_SECONDS = 30.0
 
-TAKEN_IN_BYTES_PER_SECOND = 256 * 1024
-"""At least: the last piece is answered when the state is in place, which takes minutes where there
-are millions of files. Whoever waited for less would send all of it again, for ever."""
+MIN_INSTALL_BYTES_PER_SECOND = 256 * 1024
+"""The slowest installation rate that the timeout allows for.
+
+The last piece is acknowledged only after installation, which takes minutes with millions of files.
+With a shorter timeout the leader would resend the snapshot forever.
+"""
 
 SPARE_BYTES = 256 * 1024 * 1024
-"""Left beside a copy of the state, or as much as that takes where it is less: without room for its
-log this head would end, and the next leader after it (R22)."""
+"""The free space to leave beside a snapshot, or the snapshot's size if that is less.
+
+Without space for its log this head would exit, and so would the next leader (R22).
+"""
 
 _OUT = "outgoing-state"
 _IN = "incoming-state"
@@ -45,10 +50,10 @@ _MARKER = "taking-in-state"
 
 
 class StateSender:
-    """Makes a copy of this head's state, and sends it piece by piece.
+    """The leader's side of a state transfer: it writes a snapshot and sends it in pieces.
 
-    :param database: path of the namespace's database.
-    :param whole: inside of which that has everything.
+    :param database: the path of the namespace database.
+    :param whole: returns a context in which the database is complete, including inline data.
     """
 
     def __init__(
@@ -56,7 +61,7 @@ class StateSender:
         runtime: Runtime,
         folder: DataFolder,
         database: str,
-        guard: Guard,
+        guard: CorruptionGuard,
         whole: Callable[[], AbstractAsyncContextManager[None]],
     ) -> None:
         self._runtime = runtime
@@ -67,9 +72,9 @@ class StateSender:
         self._lane = runtime.threads.lane("snapshot")
 
     async def send(self, link: Link, epoch: int) -> int:
-        """Returns the index up to which the other head has the state now.
+        """Send a snapshot to a head, and return the last log index that it covers.
 
-        :raises GridError: where it does not take it.
+        :raises GridError: if the head does not accept it.
         """
         path = self._folder.within(f"{_OUT}-{link.peer.name}")
         try:
@@ -89,10 +94,10 @@ class StateSender:
                     last=last,
                     digest=digest if last else b"",
                 )
-                seconds = PIECE_SECONDS + (size / TAKEN_IN_BYTES_PER_SECOND if last else 0)
+                seconds = PIECE_SECONDS + (size / MIN_INSTALL_BYTES_PER_SECOND if last else 0)
                 answer = await link.call(request, wire.Appended, timeout_seconds=seconds)
                 if not answer.accepted:
-                    raise IntegrityError("it did not take our state", str(link.peer))
+                    raise IntegrityError("the head rejected the snapshot", str(link.peer))
                 offset += len(data)
         finally:
             await self._lane.run(_remove, self._runtime.disk, path)
@@ -107,7 +112,7 @@ class StateSender:
                 closing(disk.create(path)) as file,
                 snapshot.moment(database),
             ):
-                self._need_room(snapshot.max_snapshot_bytes(database))
+                self._check_space(snapshot.max_snapshot_bytes(database))
                 ends_at = read_registers(database)
                 for page in snapshot.pages(database):
                     file.pwrite([page], offset)
@@ -115,13 +120,14 @@ class StateSender:
                     offset += len(page)
         return ends_at.applied_index, ends_at.applied_epoch, hasher.digest(), offset
 
-    def _need_room(self, size: int) -> None:
+    def _check_space(self, size: int) -> None:
         _, free_bytes = self._runtime.disk.space(self._folder.path)
         if free_bytes < size + min(size, SPARE_BYTES):
             raise NoSpace(
-                f"a head that is behind needs a copy of the state, of up to {size} bytes",
+                f"not enough disk space for a snapshot of up to {size} bytes, which a lagging "
+                "head needs",
                 self._folder.path,
-                advice="free or add space there",
+                advice="free or add disk space",
             )
 
     def _read(self, path: str, offset: int) -> bytes:
@@ -130,7 +136,7 @@ class StateSender:
 
 
 class StateReceiver:
-    """Takes another head's state in, in place of this one's."""
+    """The follower's side of a state transfer: it receives a snapshot and installs it."""
 
     def __init__(
         self, runtime: Runtime, folder: DataFolder, log: HeadLog, namespace: Namespace
@@ -145,16 +151,16 @@ class StateReceiver:
         self._size = 0
 
     async def take(self, request: wire.InstallState, obeys: Callable[[], bool]) -> wire.Appended:
-        """A piece of the leader's state; with the last one, all of it takes effect.
+        """Store a piece of the leader's snapshot, and install the snapshot after the last piece.
 
-        :raises IntegrityError: where the pieces do not fit together.
+        :raises IntegrityError: if a piece is missing or the digest does not match.
         """
-        # A leader that heard nothing in time sends it again: one piece after the other, or a state
-        # could be checked and another one taken in.
+        # A leader that times out sends the snapshot again. Serialize the pieces, or one snapshot
+        # could be verified and a different one installed.
         async with self._taking:
             try:
                 return await self._take(request, obeys)
-            except NoSpace:  # but for its log and its votes this head needs some
+            except NoSpace:  # free the space for this head's log and votes
                 await self._lane.run(self._discard)
                 raise
 
@@ -171,11 +177,11 @@ class StateReceiver:
                 lambda: self._replace(path, request.index), request.index, request.entry_epoch
             )
             await self._lane.run(self._discard)
-            await self._lane.run(clear, self._disk, self._folder)
+            await self._lane.run(clear_marker, self._disk, self._folder)
         return wire.Appended(accepted=True, obeyed=True, last_index=request.index)
 
     async def drop(self) -> None:
-        """The log has what this head lacked: what came of a state only takes room (R22)."""
+        """Delete a partial snapshot once this head has caught up from the log instead (R22)."""
         if self._size:
             async with self._taking:
                 await self._lane.run(self._discard)
@@ -193,7 +199,7 @@ class StateReceiver:
                 self._discard()
                 self._file = self._disk.create(path)
             if self._file is None or offset != self._size:
-                raise IntegrityError("a piece of the state is missing", path)
+                raise IntegrityError("a piece of the snapshot is missing", path)
             self._file.pwrite([data], offset)
             self._size += len(data)
 
@@ -205,10 +211,12 @@ class StateReceiver:
                 hasher.update(self._file.pread(PIECE_BYTES, offset))
             self._close()
         if hasher.digest() != digest:
-            raise IntegrityError("the state that came is not the one that was sent", path)
+            raise IntegrityError("the received snapshot does not match its digest", path)
 
     def _replace(self, path: str, index: int) -> None:
-        """In the lane of the state. If we crash in here, :func:`finish` goes on at the start."""
+        """Install the snapshot, in the state lane. After a crash, :func:`reconcile_log`
+        recovers.
+        """
         with grid_errors(path):
             replace_file(self._disk, self._folder.within(_MARKER), _mark(index))
             offset = 0
@@ -228,41 +236,42 @@ class StateReceiver:
             file.close()
 
 
-def finish(disk: Disk, folder: DataFolder, journal: Journal, state: Namespace) -> None:
-    """Before a head starts: see that its log and its state fit together. Blocks.
+def reconcile_log(disk: Disk, folder: DataFolder, journal: Journal, state: Namespace) -> None:
+    """Reconcile the log with the state before a head starts. This blocks.
 
-    :raises IntegrityError: where the log has lost what the state says was in it (R3).
+    :raises IntegrityError: if the log has lost entries that the state has applied (R3).
     """
     marker = folder.within(_MARKER)
     applied_index = state.registers().applied_index
     with grid_errors(folder.path):
         for name in disk.names(folder.path):
-            if name.startswith((_IN, _OUT)):  # it is sent anew, from its beginning
+            if name.startswith((_IN, _OUT)):  # a transfer always restarts from the beginning
                 disk.remove(folder.within(name))
     with grid_errors(marker):
         interrupted = disk.exists(marker)
-        # One that was not taken in after all left its marker, and says nothing of this state.
-        was_taken_in = interrupted and read_file(disk, marker) == _mark(applied_index)
+        # A marker with another index is from a snapshot that was never installed.
+        was_installed = interrupted and read_file(disk, marker) == _mark(applied_index)
     if applied_index > journal.last_index:
-        if not was_taken_in:
+        if not was_installed:
             raise IntegrityError(
-                f"the log ends at {journal.last_index}, before what was applied, {applied_index}",
+                f"the log ends at entry {journal.last_index}, but the state has applied entry "
+                f"{applied_index}",
                 folder.path,
                 advice=BEGIN_ANEW,
             )
-        _begin_behind(journal, state)
+        _restart_log(journal, state)
     elif journal.first_index <= applied_index:
-        # A state that was taken in may end below entries of ours that nobody ever committed.
+        # An installed snapshot can end within old local entries that were never committed.
         (last,) = journal.read(applied_index, 1)
         if last.epoch != state.registers().applied_epoch:
-            _begin_behind(journal, state)
+            _restart_log(journal, state)
     if interrupted:
-        clear(disk, folder)
+        clear_marker(disk, folder)
 
 
-def _begin_behind(journal: Journal, state: Namespace) -> None:
-    """Let the log go on behind the state."""
-    state.checkpoint()  # what a killed process committed last may not be synced
+def _restart_log(journal: Journal, state: Namespace) -> None:
+    """Restart the log just after the state's applied index."""
+    state.checkpoint()  # a killed process may not have synced its last commit
     journal.begin_at(state.registers().applied_index + 1)
 
 
@@ -270,8 +279,8 @@ def _mark(index: int) -> bytes:
     return str(index).encode()
 
 
-def clear(disk: Disk, folder: DataFolder) -> None:
-    """State and log fit together again."""
+def clear_marker(disk: Disk, folder: DataFolder) -> None:
+    """Remove the installation marker once the state and the log are consistent."""
     marker = folder.within(_MARKER)
     with grid_errors(marker):
         _remove(disk, marker)

@@ -1,9 +1,9 @@
-"""The level of the log while heads of several releases run: what may be written, and who waits.
+"""Rolling upgrades: raise the log's feature level once every head supports it.
 
-:mod:`filegrid.levels` says what the levels are. The rule is kept from the leader's side alone, as
-the first release cannot refuse what it does not know: nothing of a level is written before all that
-vote or are joining know it, and a head that does not know the log's level is sent nothing of it any
-more, nor the state. Without the log it gets no vote.
+:mod:`filegrid.levels` defines the levels. Only the leader enforces them, because the first release
+    cannot reject entries that it does not understand. No command of a level is written until all
+    voting and joining heads support that level. A head that does not support the log's level
+    receives neither entries nor snapshots, and therefore gets no vote.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 
 SOON_SECONDS = 0.5
-"""The leader looks that often whether it can raise the level."""
+"""The interval at which the leader checks whether it can raise the level."""
 
 _log = Logger()
 
 
-class Upgrade:
-    """One leader's view of it.
+class RollingUpgrade:
+    """The leader's coordinator of a rolling upgrade.
 
     :param propose: commits a command.
     """
@@ -48,7 +48,7 @@ class Upgrade:
         self._propose = propose
 
     def link_to(self, member: Member) -> Link | None:
-        """The link to a head that can read the log, where it is up."""
+        """Return the link to a head, if it is up and the head's release can read the log."""
         link = self._council.link_to(member)
         return (
             link
@@ -57,35 +57,35 @@ class Upgrade:
         )
 
     def unable(self) -> dict[str, str]:
-        """Heads that came too late with a release that cannot read the log any more, and why."""
+        """Return the connected heads whose release is too old to read the log, with the reason."""
         found = {}
         for member, _ in self._council.linked():
             link = self._council.link_to(member)
             if link is not None and self.link_to(member) is None:
                 found[member.name] = (
-                    f"it runs release {release_of(link.peer_hello)}, and the grid's log needs"
-                    f" {RELEASES[Level(self._log.level)]} or a later one"
+                    f"it runs release {release_of(link.peer_hello)}, but the grid's log needs "
+                    f"{RELEASES[Level(self._log.level)]} or later"
                 )
         return found
 
     def behind(self, level: int) -> dict[str, str]:
-        """The heads for which a level has to wait, and why."""
+        """Return the heads that block raising the log to a level, with the reason."""
         linked = {member: self._council.link_to(member) for member, _ in self._council.linked()}
         removed = {one.name for one in self._namespace.heads() if not one.wanted}
         found = {}
         for voter in self._log.voters - linked.keys() - {self._council.me}:
-            found[voter.name] = "it cannot be reached, and has to say which release it runs"
+            found[voter.name] = "it cannot be reached, so its release is unknown"
         for member, link in linked.items():
             counts = member in self._log.voters or member.name not in removed
             if counts and supported_level(link.peer_hello if link is not None else None) < level:
-                found[member.name] = f"it needs release {RELEASES[Level(level)]} or a later one"
+                found[member.name] = f"it needs release {RELEASES[Level(level)]} or later"
         return dict(sorted(found.items()))
 
     def check(self, command: journal.Command) -> None:
-        """See that a command may be written now.
+        """Check that the log's level allows a command.
 
-        :raises UnsupportedVersion: where a head does not know it; it names that head.
-        :raises Busy: where all know it, and only the level has still to be raised.
+        :raises UnsupportedVersion: if a head does not support the command; the error names it.
+        :raises Busy: if all heads support the command, but the level has not been raised yet.
         """
         if self._log.level == LATEST:
             return
@@ -94,18 +94,18 @@ class Upgrade:
             return
         for name, why in self.behind(level).items():
             raise UnsupportedVersion(
-                f"this has to wait until all heads know it: {why}",
+                f"this head blocks a feature that all heads must support: {why}",
                 name,
-                advice="upgrade it, or remove it from the grid",
+                advice="upgrade the head, or remove it from the grid",
             )
         raise Busy(
-            "the heads are about to agree on a later release",
+            "the heads are about to enable the features of a newer release",
             self._council.me.name,
             retry_after_seconds=SOON_SECONDS,
         )
 
     def status(self) -> head_pb2.UpgradeStatus:
-        """For people: how far it is."""
+        """Return the progress of the upgrade, for status output."""
         level = self._log.level
         behind = self.behind(level + 1) if level < LATEST else {}
         return head_pb2.UpgradeStatus(
@@ -116,7 +116,7 @@ class Upgrade:
         )
 
     async def turn(self) -> None:
-        """Raise the level as far as all heads know it."""
+        """Raise the log to the highest level that all heads support."""
         level = self._log.level
         while level < LATEST and not self.behind(level + 1):
             level += 1
@@ -125,9 +125,9 @@ class Upgrade:
         change = journal.RaiseLevel(level=level, release=RELEASES[Level(level)])
         try:
             await self._propose(journal.Command(raise_level=change))
-            _log.info("the log has level {number} now", number=int(level))
+            _log.info("raised the log's feature level to {number}", number=int(level))
         except GridError as error:
-            _log.warn("the log's level stays for now: {error}", error=error)
+            _log.warn("could not raise the log's feature level: {error}", error=error)
 
 
 def _named(heads: Mapping[str, str]) -> list[head_pb2.UpgradeStatus.Waiting]:

@@ -1,1 +1,1 @@
-"""Backups of the state, and new heads out of what is left when all were lost."""
+"""Metadata backups, and disaster recovery after the loss of the heads or their quorum."""

@@ -1,8 +1,8 @@
-"""Copies of this head's state, made while it goes on, for whoever wants to keep one.
+"""Create online backups of a head's state.
 
-SQLite itself copies the database, within one read transaction and without Python's lock: the head
-serves meanwhile. The copy waits on disk until it was read; what a crash leaves is removed before
-the next one is made.
+SQLite copies the database in one read transaction without holding the GIL, so the head keeps
+serving. The copy stays on disk until it has been read. Copies left by a crash are removed before
+the next backup.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from blake3 import blake3
 from twisted.logger import Logger
 
 from filegrid.errors import Busy, GridError, NoSpace, VersionConflict
-from filegrid.head.log.corruption import Guard, look_for_damage
+from filegrid.head.log.corruption import CorruptionGuard, check_integrity
 from filegrid.head.state import snapshot
 from filegrid.head.state.nodes import totals
 from filegrid.head.state.schema import ROOT, SECRET_TABLES, read_registers
@@ -31,16 +31,16 @@ from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import grid_errors, whole_or_gone
 
 MAX_PIECE_BYTES = 256 * 1024
-"""In one answer: more, and encrypting it takes a noticeable turn of the reactor."""
+"""The most backup bytes per response. Encrypting more would noticeably stall the reactor."""
 
-MAX_LENT = 2
-"""For operators at the same time; each takes as much space as the state itself."""
+MAX_DOWNLOADS = 2
+"""The most concurrent backups for operators. Each takes as much space as the state."""
 
 IDLE_SECONDS = 60.0
-"""A copy that nobody reads for so long is dropped."""
+"""The time after which a backup that is not being read is deleted."""
 
 SPARE_BYTES = 256 * 1024 * 1024
-"""Left free beside a copy: a head whose log cannot grow any more has to exit (R22)."""
+"""The free space to leave beside a backup: a head whose log cannot grow must exit (R22)."""
 
 _log = Logger()
 
@@ -49,9 +49,9 @@ _NAME = "outgoing-backup-"
 
 
 class Backup:
-    """One copy: a header and the database behind it, read as one file.
+    """A backup: a header followed by the database, read as one file.
 
-    :ivar length: of the whole.
+    :ivar length: the total size, including the header.
     """
 
     def __init__(self, header: wire.BackupHeader, file: File, path: str) -> None:
@@ -62,7 +62,7 @@ class Backup:
         self._file = file
 
     def pread(self, length: int, offset: int) -> bytes:
-        """Up to `length` bytes; fewer only at the end. Blocks."""
+        """Read up to `length` bytes, and fewer only at the end. This blocks."""
         start = self._page[offset : offset + length]
         with grid_errors(self.path):
             rest = self._file.pread(length - len(start), max(0, offset - HEADER_BYTES))
@@ -73,8 +73,8 @@ class Backup:
 
 
 @dataclass(slots=True, kw_only=True)
-class _Lent:
-    """A backup that an operator asked for; None while it is being made."""
+class _Download:
+    """A backup requested by an operator. `backup` is None while it is being created."""
 
     backup: Backup | None = None
     failure: GridError | None = None
@@ -82,10 +82,10 @@ class _Lent:
 
 
 class Backups:
-    """Makes copies, and keeps those that an operator reads.
+    """The service that creates backups and serves them to operators.
 
-    :param database: path of the namespace's database.
-    :param whole: inside of which that has all that was applied.
+    :param database: the path of the namespace database.
+    :param whole: returns a context in which the database is complete, including inline data.
     """
 
     def __init__(
@@ -93,7 +93,7 @@ class Backups:
         runtime: Runtime,
         folder: DataFolder,
         database: str,
-        guard: Guard,
+        guard: CorruptionGuard,
         whole: Callable[[], AbstractAsyncContextManager[None]],
     ) -> None:
         self._runtime = runtime
@@ -105,14 +105,14 @@ class Backups:
         self._lane = runtime.threads.lane("backup")
         self._serial = 0
         self._paths: set[str] = set()
-        self._lent: dict[int, _Lent] = {}
+        self._downloads: dict[int, _Download] = {}
         self._tasks = Tasks("making a backup")
 
     async def make(self) -> Backup:
-        """A consistent copy of all that was applied; the caller drops it in the end.
+        """Return a consistent backup of all applied entries. The caller must :meth:`drop` it.
 
-        :raises NoSpace: where it would take what the log may need.
-        :raises DiskFailed: where it cannot be written.
+        :raises NoSpace: if the backup would use space that the log may need.
+        :raises DiskFailed: if the backup cannot be written.
         """
         self._serial += 1
         path = self._folder.within(f"{_NAME}{self._serial}")
@@ -126,40 +126,46 @@ class Backups:
             raise
 
     async def pread(self, backup: Backup, length: int, offset: int) -> bytes:
-        """As :meth:`Backup.pread`."""
+        """Read part of a backup without blocking the reactor."""
         return await self._lane.run(backup.pread, length, offset)
 
     async def drop(self, backup: Backup) -> None:
         self._paths.discard(backup.path)
         await self._lane.run(self._remove, backup)
 
-    # For operators
+    # Operator requests
 
     async def begin(self, caller: Caller, request: wire.BeginBackup) -> wire.BackupBegun:
-        """Begin to make one; nobody waits for it, since that may take longer than a call.
+        """Start a backup in the background, since it can take longer than a request may.
 
-        :raises Busy: where others are making one.
+        :raises Busy: if too many backups are in progress.
         """
-        if len(self._lent) >= MAX_LENT:
-            raise Busy(f"{MAX_LENT} backups are being made", retry_after_seconds=1)
+        if len(self._downloads) >= MAX_DOWNLOADS:
+            raise Busy(f"{MAX_DOWNLOADS} backups are already in progress", retry_after_seconds=1)
         number = self._runtime.random.getrandbits(64)
-        lent = self._lent[number] = _Lent(read_at=self._runtime.clock.seconds())
-        self._tasks.begin(self._make_for(number, lent))
+        download = self._downloads[number] = _Download(read_at=self._runtime.clock.seconds())
+        self._tasks.begin(self._make_for(number, download))
         return wire.BackupBegun(backup=number)
 
     async def read(self, caller: Caller, request: wire.ReadBackup) -> wire.BackupPiece:
-        """:raises VersionConflict: where this head has it not, or not any more."""
-        lent = self._lent.get(request.backup)
-        if lent is None:
-            raise VersionConflict("this head does not have that backup", advice="begin again")
-        lent.read_at = self._runtime.clock.seconds()
-        if lent.failure is not None:
-            raise lent.failure
-        if lent.backup is None:
+        """Return a piece of a backup, which is empty while the backup is being created.
+
+        :raises VersionConflict: if the backup is unknown to this head or has expired.
+        """
+        download = self._downloads.get(request.backup)
+        if download is None:
+            raise VersionConflict(
+                "the backup has expired or was started on another head",
+                advice="start the backup again",
+            )
+        download.read_at = self._runtime.clock.seconds()
+        if download.failure is not None:
+            raise download.failure
+        if download.backup is None:
             return wire.BackupPiece()
         length = min(request.length, MAX_PIECE_BYTES)
-        data = await self._lane.run(lent.backup.pread, length, request.offset)
-        return wire.BackupPiece(data=data, length=lent.backup.length)
+        data = await self._lane.run(download.backup.pread, length, request.offset)
+        return wire.BackupPiece(data=data, length=download.backup.length)
 
     @answers(OPERATORS, wire.EndBackup)
     async def end(self, caller: Caller, request: wire.EndBackup) -> frame_pb2.Done:
@@ -167,32 +173,34 @@ class Backups:
         return frame_pb2.Done()
 
     async def _end(self, number: int) -> None:
-        lent = self._lent.pop(number, None)
-        if lent is not None and lent.backup is not None:
-            await self.drop(lent.backup)
+        download = self._downloads.pop(number, None)
+        if download is not None and download.backup is not None:
+            await self.drop(download.backup)
 
     def expire(self) -> None:
-        """Drop those that nobody reads any more."""
+        """Delete the backups that have not been read recently."""
         now = self._runtime.clock.seconds()
-        for number, lent in list(self._lent.items()):
-            is_made = lent.backup is not None or lent.failure is not None
-            if is_made and now - lent.read_at > IDLE_SECONDS:
+        for number, download in list(self._downloads.items()):
+            is_made = download.backup is not None or download.failure is not None
+            if is_made and now - download.read_at > IDLE_SECONDS:
                 self._tasks.begin(self._end(number))
 
     async def stop(self) -> None:
         await self._tasks.finish()
 
-    async def _make_for(self, number: int, lent: _Lent) -> None:
+    async def _make_for(self, number: int, download: _Download) -> None:
         try:
-            lent.backup = await self.make()
+            download.backup = await self.make()
         except GridError as error:
-            _log.error("no backup could be made: {error}", error=error)
-            lent.failure = error
-        lent.read_at = self._runtime.clock.seconds()
-        if number not in self._lent and lent.backup is not None:  # nobody wants it any more
-            await self.drop(lent.backup)
+            _log.error("could not create a backup: {error}", error=error)
+            download.failure = error
+        download.read_at = self._runtime.clock.seconds()
+        if (
+            number not in self._downloads and download.backup is not None
+        ):  # the request was cancelled
+            await self.drop(download.backup)
 
-    # In the lane
+    # Blocking work, run in the backup lane
 
     def _copy(self, path: str) -> Backup:
         with grid_errors(path):
@@ -201,7 +209,7 @@ class Backups:
                 closing(self._disk.database(self._database)) as database,
                 snapshot.moment(database),
             ):
-                look_for_damage(database)  # or all that are kept would have it some day
+                check_integrity(database)  # or corruption would eventually reach every backup
                 header = describe(database, round(self._runtime.wall_seconds() * 1000))
                 self._need_space(_bytes_of(database))
                 with whole_or_gone(self._disk, path):
@@ -214,7 +222,7 @@ class Backups:
         _, free = self._disk.space(self._folder.path)
         if free < size + SPARE_BYTES:
             raise NoSpace(
-                f"a copy of the metadata takes {size} bytes, and {free} are free",
+                f"not enough disk space for a metadata backup of {size} bytes ({free} bytes free)",
                 self._folder.path,
                 advice="add space to this head's disk",
             )
@@ -227,12 +235,12 @@ class Backups:
 
     def _remove(self, backup: Backup) -> None:
         backup.close()
-        with suppress(OSError):  # the next one sweeps it away
+        with suppress(OSError):  # the next backup removes it
             self._disk.remove(backup.path)
 
 
 def describe(database: sqlite3.Connection, made_ms: int) -> wire.BackupHeader:
-    """What a backup says of the state in it, without the length and digest of its file."""
+    """Return the backup header for a state, without the file's length and digest."""
     registers = read_registers(database)
     files, size = totals(database, ROOT)
     return wire.BackupHeader(

@@ -1,7 +1,7 @@
-"""The data of a grid's first head, made of a state that an earlier lineage left (R12).
+"""Create the data folder of a new lineage's first head from an earlier lineage's state (R12).
 
-The new history goes on where the state ends, under a higher lineage: chunk servers obey it, and
-never again a head of the one before. Uploads that were under way are over.
+The new history continues from the end of that state under a higher lineage number. Chunk servers
+accept the new lineage and fence off the heads of the old one. Uploads in flight are aborted.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import grid_errors
 
 STATE = "namespace.sqlite"
-"""The state's file in a head's data folder."""
+"""The name of the state database in a head's data folder."""
 
 LOG = "log"
 
@@ -42,11 +42,11 @@ _DROP_INVITATIONS = "DELETE FROM invitations"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Birth:
-    """Whose data is made, and of which grid.
+class NewLineage:
+    """The identity of the first head of a new lineage.
 
-    :ivar had_grants: it was not open to everybody. Where the state has no grants they are lost, and
-        it is for operators until they make new ones.
+    :ivar had_grants: whether the old grid had access control. If the state has no grants they were
+        lost, and only operators have access until they create new ones.
     """
 
     grid_id: str
@@ -57,10 +57,10 @@ class Birth:
 
 
 def open_image(disk: Disk, path: str, read: Callable[[int, int], bytes]) -> sqlite3.Connection:
-    """The database that a backup holds, as the file `path`. Blocks.
+    """Write a backup's database to `path` and open it. This blocks.
 
-    :param read: up to so many bytes of it, from an offset on; fewer only at its end.
-    :raises UnsupportedVersion: where another release made it.
+    :param read: returns up to a number of bytes from an offset, and fewer only at the end.
+    :raises UnsupportedVersion: if this release cannot read the database.
     """
     with grid_errors(path):
         offset = 0
@@ -78,22 +78,22 @@ def open_image(disk: Disk, path: str, read: Callable[[int, int], bytes]) -> sqli
 def begin_lineage(
     disk: Disk,
     path: str,
-    birth: Birth,
+    birth: NewLineage,
     fill: Callable[[str], sqlite3.Connection],
     revoked: Iterable[Revocation] = (),
     nodes: Iterable[str] = (),
 ) -> Registers:
-    """Make the data folder `path` of a head that is the first of a new lineage. Blocks.
+    """Create the data folder `path` for the first head of a new lineage. This blocks.
 
-    If we crash in here the folder is of no use: its caller gives it its name once it is whole.
+    A crash leaves the folder unusable, so the caller renames it into place once it is complete.
 
-    :param fill: makes the state to begin with, at this path.
-    :param revoked: certificates that open nothing any more, whether that state knows it or not.
-    :param nodes: of the new grid, whose certificates do.
+    :param fill: creates the initial state at the given path.
+    :param revoked: revocations to add to those in the state.
+    :param nodes: the nodes of the new grid, whose certificates must remain valid.
     :returns: the new state's registers.
-    :raises AlreadyExists: where the folder holds a state already.
-    :raises WrongGrid: where the state is another grid's.
-    :raises InvalidRequest: where the lineage is not higher than the state's.
+    :raises AlreadyExists: if the folder already holds a state.
+    :raises WrongGrid: if the state belongs to another grid.
+    :raises InvalidRequest: if the lineage is not higher than the state's.
     """
     head = Identity(grid_id=birth.grid_id, role=Role.HEAD, name=birth.name)
     folder = DataFolder.open(disk, path, identity=head, create=True, rng=birth.rng)
@@ -101,10 +101,10 @@ def begin_lineage(
         state = folder.within(STATE)
         with grid_errors(state):
             if disk.exists(state):
-                raise AlreadyExists("this head has data already", path)
+                raise AlreadyExists("this head's data folder already contains a state", path)
             with closing(fill(state)) as database:
                 merge_revocations(database, revoked, nodes)
-                registers = _rename(database, birth, folder.incarnation)
+                registers = _adopt_state(database, birth, folder.incarnation)
         with closing(Journal.open(disk, folder.within(LOG))) as log:
             log.begin_at(registers.applied_index + 1)
     finally:
@@ -112,14 +112,14 @@ def begin_lineage(
     return registers
 
 
-def _rename(database: sqlite3.Connection, birth: Birth, incarnation: bytes) -> Registers:
+def _adopt_state(database: sqlite3.Connection, birth: NewLineage, incarnation: bytes) -> Registers:
     file = RegisterFile(database)
     now = file.now
     if now.grid_id != birth.grid_id:
-        raise WrongGrid(f"the state is of grid {now.grid_id}, not of {birth.grid_id}")
+        raise WrongGrid(f"the state belongs to grid {now.grid_id}, not to grid {birth.grid_id}")
     if not now.lineage < birth.lineage <= MAX_LINEAGE:
         raise InvalidRequest(
-            f"lineage {birth.lineage} is not above {now.lineage}, which the state has"
+            f"the new lineage {birth.lineage} must be higher than the state's lineage {now.lineage}"
         )
     database.execute("BEGIN IMMEDIATE")
     contents, sessions = Contents(database, file), Sessions(database, file)
@@ -133,13 +133,13 @@ def _rename(database: sqlite3.Connection, birth: Birth, incarnation: bytes) -> R
     database.execute(_FORGET_ADDRESSES)
     database.execute(_DROP_VOTERS)
     database.execute(_ADD_VOTER, (birth.name, incarnation))
-    database.execute(_DROP_INVITATIONS)  # they may have been used since, or their makers revoked
+    database.execute(_DROP_INVITATIONS)  # they may since have been used or revoked
     if birth.had_grants:
         keep_closed(database)
         now.level = max(now.level, Level.RIGHTS)
         set_level(database, now.level)
     now.lineage, now.forgotten_lineage = birth.lineage, 0
-    now.revocations += 1  # the list may be another one
+    now.revocations += 1  # the list may have changed
     now.founding = birth.rng.randbytes(_FOUNDING_BYTES).hex()
     file.save()
     database.execute("COMMIT")

@@ -1,10 +1,9 @@
-"""Backups of the metadata that the leading head keeps on the grid's own chunk servers.
+"""Periodic metadata backups that the leader stores on the grid's own chunk servers.
 
-The loss of all heads can then be repaired from the chunk servers alone. A backup is written as a
-file is: under a session of its own, in new chunks, published by one entry of the log. If this head
-dies or loses the lead on the way, the session runs out, what was written is collected (R14), and
-the next leader makes the backup that is due. When one is due the log tells: its newest backup
-says at which log time it was kept (R9).
+They allow recovery from the chunk servers alone if all heads are lost. A backup is written like a
+file: in its own session, as new chunks, published by one log entry. If the leader fails or is
+replaced midway, the session expires, the chunks are garbage-collected (R14), and the next leader
+makes the backup. The schedule is based on the log time of the newest backup (R9).
 """
 
 from __future__ import annotations
@@ -33,32 +32,32 @@ from filegrid.storage.backup_file import STORED_AS
 MAX_KEPT = 24
 
 MIN_CHUNK_BYTES = 16 * 1024 * 1024
-"""However short the grid's chunks are: the manifest has to fit into one entry of the log."""
+"""The smallest chunk size of a backup, so that its manifest fits in one log entry."""
 
 MAX_CHUNKS = 4096
 
 BYTES_PER_SECOND = 32 * 1024 * 1024
-"""Users' changes go through the same process, and must not wait for a backup."""
+"""The throttle on writing a backup, which shares the process with clients' changes."""
 
 REPORTED_SECONDS = 1.0
-"""Within this the chunk servers have told what they stored."""
+"""The time within which chunk servers report newly stored chunks."""
 
-AGAIN_MS = 60_000
-"""After a failure; sooner where backups are made more often than that."""
+RETRY_MS = 60_000
+"""The retry delay after a failed backup, unless the backup interval is shorter."""
 
 _log = Logger()
 
 
 class ScheduledBackups(Worker):
-    """One leader's.
+    """The worker that stores periodic backups during one leadership term.
 
     :param name: this head's name, for events.
     :param scheme: the redundancy of the backups' chunks.
-    :param interval_seconds: between two backups; 0: none is made.
-    :param log_time_ms: what the log's own time is now.
-    :param take_back: removes those of these chunks that nothing names.
-    :param tell: notes an event.
-    :ivar failure: why the last try came to nothing; empty where it did not.
+    :param interval_seconds: the time between backups; 0 disables them.
+    :param log_time_ms: returns the current log time.
+    :param take_back: deletes those of the given chunks that are unreferenced.
+    :param tell: records an event.
+    :ivar failure: the error of the last attempt; empty if it succeeded.
     """
 
     def __init__(
@@ -89,21 +88,21 @@ class ScheduledBackups(Worker):
         self._interval_ms = 1000 * interval_seconds
         self._log_time_ms = log_time_ms
         self._take_back = take_back
-        self._tell = tell
-        self._again_ms = 0
-        self._tasks = Tasks("keeping a backup in the grid")
+        self._record_event = tell
+        self._next_attempt_ms = 0
+        self._tasks = Tasks("storing a metadata backup in the grid")
 
     def housekeep(self) -> None:
-        """Begin a backup where one is due."""
+        """Start a backup if one is due."""
         now_ms = self._log_time_ms()
-        if not self._interval_ms or len(self._tasks) or now_ms < self._again_ms:
+        if not self._interval_ms or len(self._tasks) or now_ms < self._next_attempt_ms:
             return
         kept = self._namespace.backups()
         due_ms = (kept[-1].log_time_ms if kept else 0) + self._interval_ms
         if now_ms < due_ms:
-            self._again_ms = due_ms
+            self._next_attempt_ms = due_ms
             return
-        self._again_ms = now_ms + min(AGAIN_MS, self._interval_ms)
+        self._next_attempt_ms = now_ms + min(RETRY_MS, self._interval_ms)
         self._tasks.begin(self._keep())
 
     async def stop(self) -> None:
@@ -129,44 +128,44 @@ class ScheduledBackups(Worker):
         except Cancelled:
             return  # the term has ended
         except GridError as error:
-            _log.error("no backup could be kept in the grid: {error}", error=error)
+            _log.error("could not store a metadata backup in the grid: {error}", error=error)
             if not self.failure:
-                self._tell(Event.KIND_BACKUP_FAILED, self._name, str(error))
+                self._record_event(Event.KIND_BACKUP_FAILED, self._name, str(error))
             self.failure = str(error)
             return
         if self.failure:
-            self._tell(Event.KIND_BACKUP_KEPT, self._name, "")
+            self._record_event(Event.KIND_BACKUP_KEPT, self._name, "")
         self.failure = ""
 
     async def _store(self, backup: Backup) -> None:
-        deposit = await self._writer.open_session()
+        session = await self._writer.open_session()
         tried: list[ChunkId] = []
         try:
-            kept = await self._publish(deposit, backup, tried)
+            kept = await self._publish(session, backup, tried)
         except Cancelled:
             raise
         except GridError:
-            await self._end(deposit, tried)
+            await self._end(session, tried)
             raise
-        await self._end(deposit, [one for one in tried if one not in kept])
+        await self._end(session, [one for one in tried if one not in kept])
 
-    async def _end(self, deposit: InternalSession, in_vain: list[ChunkId]) -> None:
-        """What was written in vain goes at once: it may be as much as all of the metadata."""
-        await deposit.close()
-        if in_vain:
+    async def _end(self, session: InternalSession, unused: list[ChunkId]) -> None:
+        """Close the session and delete its unused chunks, which can be as large as the backup."""
+        await session.close()
+        if unused:
             await self._runtime.sleep(REPORTED_SECONDS)
-            await self._take_back(in_vain)
+            await self._take_back(unused)
 
     async def _publish(
-        self, deposit: InternalSession, backup: Backup, tried: list[ChunkId]
+        self, session: InternalSession, backup: Backup, tried: list[ChunkId]
     ) -> set[ChunkId]:
-        """Returns the chunks that it has now."""
+        """Write and publish a backup, and return the ids of its chunks."""
         chunk_bytes = max(self._chunk_bytes, MIN_CHUNK_BYTES)
-        least = -(-backup.length // MAX_CHUNKS)
-        chunk_bytes = max(chunk_bytes, -(-least // BLOCK_BYTES) * BLOCK_BYTES)
+        min_chunk_bytes = -(-backup.length // MAX_CHUNKS)
+        chunk_bytes = max(chunk_bytes, -(-min_chunk_bytes // BLOCK_BYTES) * BLOCK_BYTES)
         count = -(-backup.length // chunk_bytes)
         origin = chunk_pb2.ChunkOrigin(
-            content_id=deposit.new_id(),
+            content_id=session.new_id(),
             path=STORED_AS,
             chunk_bytes=chunk_bytes,
             chunk_count=count,
@@ -178,7 +177,7 @@ class ScheduledBackups(Worker):
             origin.index = index
             start = index * chunk_bytes
             end = min(backup.length, start + chunk_bytes)
-            chunks.append(await self._store_chunk(deposit, origin, backup, start, end, tried))
+            chunks.append(await self._store_chunk(session, origin, backup, start, end, tried))
         content = values_pb2.Publish(
             content_id=origin.content_id,
             chunks=[chunk.to_wire() for chunk in chunks],
@@ -188,12 +187,12 @@ class ScheduledBackups(Worker):
             chunk_bytes=chunk_bytes,
         )
         keep = journal.KeepBackup(content=content, most=MAX_KEPT)
-        await deposit.change(journal.Command(keep_backup=keep))
+        await session.change(journal.Command(keep_backup=keep))
         return {chunk.id for chunk in chunks}
 
     async def _store_chunk(
         self,
-        deposit: InternalSession,
+        session: InternalSession,
         origin: chunk_pb2.ChunkOrigin,
         backup: Backup,
         start: int,
@@ -215,4 +214,4 @@ class ScheduledBackups(Worker):
             tried.append(ChunkId(request.chunk_id))
             return await store_chunk(self._pool, Address.parse(first.address), request, read)
 
-        return await self._writer.write(deposit, self._scheme, origin, end - start, send)
+        return await self._writer.write(session, self._scheme, origin, end - start, send)

@@ -1,14 +1,14 @@
-"""What a head knows whose data is still there, when a majority of the heads is lost."""
+"""Recover the state from a surviving head's data after a majority of the heads is lost."""
 
 from __future__ import annotations
 
 from contextlib import closing
 
 from filegrid.formats import LOG as LOG_FORMAT
-from filegrid.head.inline.replay import recall
-from filegrid.head.log.corruption import look_for_damage
-from filegrid.head.log.journal import Journal, path_of
-from filegrid.head.log.segment import DamagedLog, encode_header, group_behind, whole_groups
+from filegrid.head.inline.replay import replay_inline
+from filegrid.head.log.corruption import check_integrity
+from filegrid.head.log.journal import Journal, segment_path
+from filegrid.head.log.segment import DamagedLog, encode_header, intact_groups, next_intact_group
 from filegrid.head.log.state_executor import MAX_APPLIED
 from filegrid.head.recovery.backups import describe
 from filegrid.head.recovery.lineage import LOG, STATE
@@ -20,59 +20,64 @@ from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 
 def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
-    """Apply to the state all that the log has, and tell what it is then. Blocks.
+    """Apply the whole log to the state, and describe the result. This blocks.
 
-    Nobody is left to say which of the last entries a majority had. All that were answered are among
-    them, if this head was up to date; of the others clients know nothing for certain.
+    Without a quorum it is unknown which of the last entries were committed, so all are applied. If
+    this head was up to date, they include every acknowledged change; clients were promised nothing
+    about the others.
 
-    :param path: a copy of the head's data folder; it is no head's any more.
-    :returns: with that, how many short files have lost their contents with a part of the log.
-    :raises sqlite3.DatabaseError: where the state is damaged.
-    :raises GridError: where the state or the log cannot be read.
+    :param path: a copy of the head's data folder that no head is using.
+    :returns: the state's header, and the number of inline files lost with a corrupt part of the
+        log.
+    :raises sqlite3.DatabaseError: if the state is corrupt.
+    :raises GridError: if the state or the log cannot be read.
     """
     with grid_errors(path), closing(disk.database(f"{path}/{STATE}")) as database:
-        look_for_damage(database)
+        check_integrity(database)
         state = Namespace(database)
-        with closing(_log(disk, f"{path}/{LOG}", state)) as log:
-            lacks_some = recall(log, state) > 0
-            if lacks_some:
+        with closing(_open_intact_log(disk, f"{path}/{LOG}", state)) as log:
+            has_missing = replay_inline(log, state) > 0
+            if has_missing:
                 state.add_inline_placeholders()
             made_ms = 0
-            if _goes_on(log, state.registers()):
+            if _continues_state(log, state.registers()):
                 while entries := log.read(state.applied_index + 1, MAX_APPLIED):
                     state.apply([one.entry for one in entries])
                     if state.is_long:
                         state.write_back()
                 made_ms = log.read(log.last_index, 1)[0].entry.command.wall_ms
-        lost = state.mark_inline_lost() if lacks_some else 0
+        lost = state.mark_inline_lost() if has_missing else 0
         state.complete()
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         return describe(database, made_ms), lost
 
 
-def _log(disk: Disk, folder: str, state: Namespace) -> Journal:
-    """As far as it is whole: behind the damage, where the state ends there, or else before it. The
-    state has what was applied, but for short contents, of which the last are in the log alone: it
-    gets them also out of what is dropped."""
+def _open_intact_log(disk: Disk, folder: str, state: Namespace) -> Journal:
+    """Open the intact part of a possibly corrupt log.
+
+    Keep the entries after the corruption if the state already covers it, and otherwise those before
+    it. Unflushed inline data exists only in the log, so it is replayed from applied entries before
+    they are discarded.
+    """
     while True:
         try:
             return Journal.open(disk, folder)
         except DamagedLog as damage:
             paths = [f"{folder}/{name}" for name in disk.names(folder)]
-            end = path_of(folder, state.applied_index)
+            end = segment_path(folder, state.applied_index)
             data = read_file(disk, damage.subject)
-            next_one = group_behind(data, damage.offset)
+            next_one = next_intact_group(data, damage.offset)
             if next_one is not None and next_one.first_index > state.applied_index:
                 next_one = None
             if next_one is not None or any(damage.subject < path <= end for path in paths):
                 for path in paths:
                     if path <= damage.subject:
-                        for entries in whole_groups(read_file(disk, path)):
+                        for entries in intact_groups(read_file(disk, path)):
                             state.recall([one.entry for one in entries])
                         disk.remove(path)
                 if next_one is not None:
                     header = encode_header(next_one.first_index, LOG_FORMAT.newest)
-                    path = path_of(folder, next_one.first_index)
+                    path = segment_path(folder, next_one.first_index)
                     replace_file(disk, path, header + data[next_one.offset :])
                 continue
             with closing(disk.open(damage.subject, writable=True)) as file:
@@ -82,9 +87,8 @@ def _log(disk: Disk, folder: str, state: Namespace) -> Journal:
                     disk.remove(path)
 
 
-def _goes_on(log: Journal, state: Registers) -> bool:
-    """Whether the log goes on where the state ends: a state that came whole from another head may
-    end elsewhere."""
+def _continues_state(log: Journal, state: Registers) -> bool:
+    """Return whether the log continues from the state, which may be an installed snapshot."""
     if log.first_index > log.last_index or not log.first_index <= state.applied_index + 1:
         return False
     if log.first_index == state.applied_index + 1:

@@ -6,7 +6,7 @@ import random
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-from filegrid.head.recovery.lineage import STATE, Birth, begin_lineage, open_image
+from filegrid.head.recovery.lineage import STATE, NewLineage, begin_lineage, open_image
 from filegrid.head.recovery.survivor import catch_up
 from filegrid.head.state.namespace import Namespace
 from filegrid.simulation.checkers.checker import Checker
@@ -73,7 +73,7 @@ class Restorable(Checker):
         with closing(disk.database(f"/data/{STATE}")) as database:
             disk.copy_database(database, "/backup")
         image, lineage = read_file(disk, "/backup"), header.lineage + 1
-        birth = Birth(grid_id=header.grid_id, name="head-1", lineage=lineage, rng=self._random)
+        birth = NewLineage(grid_id=header.grid_id, name="head-1", lineage=lineage, rng=self._random)
 
         def read(length: int, offset: int) -> bytes:
             return image[offset : offset + length]

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from filegrid.election.quorum import Member
 from filegrid.errors import OutdatedDisk
 from filegrid.head import disk_space
-from filegrid.head.log.rollback import Facts
+from filegrid.head.log.rollback import DiskProgress
 from filegrid.head.service import Head
 from filegrid.model import Chunk, ChunkId
 from filegrid.simulation.disk_contents import (
@@ -215,20 +215,20 @@ class Damage:
         node = machine.node
         if not isinstance(node, Head) or len(heads) < 3 or not self._world.all_heads_vote():
             return False
-        facts = Facts(log_index=node._log.last_index, epoch=node._council._bully.epoch)
+        facts = DiskProgress(log_index=node._log.last_index, epoch=node._council._bully.epoch)
         return (
             self._grid.network.hear_each_other(names)
             and all(one.is_well for one in self._grid.heads)
             and any(told.holds(facts) for told in self._told_by(node))
         )
 
-    def _told_by(self, node: Head) -> list[Facts]:
+    def _told_by(self, node: Head) -> list[DiskProgress]:
         """What each other head knows of the disk of this one."""
         heads = self._world.running_heads()
         return [one._rollback.told(node._council.me) for one in heads if one is not node]
 
     def _is_known_whole(self, node: Head) -> bool:
-        here = Facts(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)
+        here = DiskProgress(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)
         return all(here.holds(told) for told in self._told_by(node))
 
     def _go_back(self, machine: Machine, image: Folder) -> None:

@@ -198,13 +198,13 @@ class Settles(InlineCase):
     def test_idle(self) -> None:
         """An idle leader does not look for them all the time; what comes then settles, and what was
         there when all heads began anew."""
-        looks, look = list[float](), flusher.Settling._look
+        looks, look = list[float](), flusher.InlineFlusher._look
 
-        def note(one: flusher.Settling) -> None:
+        def note(one: flusher.InlineFlusher) -> None:
             looks.append(self.grid.clock.seconds())
             look(one)
 
-        self.patch(flusher.Settling, "_look", note)
+        self.patch(flusher.InlineFlusher, "_look", note)
         self.grid.advance(60)
         self.assertLess(len(looks), 60)
         self.put("/a", b"first")
@@ -270,14 +270,14 @@ class Around(InlineCase):
 
     def noted(self) -> list[int]:
         """The lengths of the contents that heads are sent from now on."""
-        asked, admit = list[int](), flusher.Settling.admit
+        asked, admit = list[int](), flusher.InlineFlusher.admit
 
-        def note(one: flusher.Settling, length: int) -> int:
+        def note(one: flusher.InlineFlusher, length: int) -> int:
             if length:
                 asked.append(length)
             return admit(one, length)
 
-        self.patch(flusher.Settling, "admit", note)
+        self.patch(flusher.InlineFlusher, "admit", note)
         return asked
 
     def test_policy_known(self) -> None:
@@ -320,7 +320,7 @@ class Around(InlineCase):
 
     def test_very_many(self) -> None:
         """Also the shortest ones take memory, and are not taken in without end."""
-        self.patch(flusher, "MAX_BACKLOG", 2)
+        self.patch(flusher, "MAX_BACKLOG_FILES", 2)
         for path in ("/a", "/b", "/c"):
             self.put(path, b"1")
         self.assertEqual((self.waiting(), self.held()), ((2, 2), 3))

@@ -78,7 +78,7 @@ class CatchingUp(CatchingUpCase):
         """The more there is to take in, the longer the leader waits before it sends it again."""
         name = self.fall_behind()
         self.patch(state_transfer, "PIECE_SECONDS", 0.25)
-        self.patch(state_transfer, "TAKEN_IN_BYTES_PER_SECOND", 1000)
+        self.patch(state_transfer, "MIN_INSTALL_BYTES_PER_SECOND", 1000)
         machine = self.grid.machine(name)
         self.grid.wait(machine.start())
         machine.work_seconds = 0.1  # a piece is one step, and putting all in place takes some
@@ -270,10 +270,10 @@ class WithContents(CatchingUpCase):
     def test_room_for_the_log(self) -> None:
         """They are not written there either where the log might find no room beside them; nor for a
         backup."""
-        self.patch(head_log, "ROOM_TIMES", disk_space.RESERVE_BYTES)
+        self.patch(head_log, "INLINE_SPACE_FACTOR", disk_space.RESERVE_BYTES)
         self.patch(InlineStore, "write", Mock(side_effect=AssertionError))
         logs, log_index = self.fill_disks()
         self.assertEqual([log.failure for log in logs], [None] * 3)
         self.assertLessEqual(max(log._journal.first_index for log in logs), log_index)
         with self.assertRaises(NoSpace):
-            self.run_(logs[0].whole_state().__aenter__())
+            self.run_(logs[0].complete_database().__aenter__())

@@ -13,7 +13,7 @@ from filegrid.client.core.attributes import NOT_KEPT
 from filegrid.client.tree import Report, upload_folder
 from filegrid.errors import UnsupportedVersion
 from filegrid.head import service
-from filegrid.head.log.upgrade import Upgrade
+from filegrid.head.log.upgrade import RollingUpgrade
 from filegrid.levels import LATEST, Level
 from filegrid.model import Identity, Role
 from filegrid.protocol.hello import hello_of
@@ -28,7 +28,7 @@ class Upgrading(HeadsCase):
     def setUp(self) -> None:
         self.old = {f"head-{number}" for number in range(1, 5)}
         self.patch(service, "hello_of", self.hello)
-        self.patch(Upgrade, "turn", self.turn(Upgrade.turn))
+        self.patch(RollingUpgrade, "turn", self.turn(RollingUpgrade.turn))
         super().setUp()
         self.operator = self.new_client("ann", role=Role.OPERATOR)
         self.grid.advance(2)
@@ -45,11 +45,11 @@ class Upgrading(HeadsCase):
         return hello
 
     def turn(
-        self, turn: Callable[[Upgrade], Awaitable[None]]
-    ) -> Callable[[Upgrade], Awaitable[None]]:
+        self, turn: Callable[[RollingUpgrade], Awaitable[None]]
+    ) -> Callable[[RollingUpgrade], Awaitable[None]]:
         """Old heads raise no level."""
 
-        async def unless_old(upgrade: Upgrade) -> None:
+        async def unless_old(upgrade: RollingUpgrade) -> None:
             if upgrade._council.me.name not in self.old:
                 await turn(upgrade)
 

@@ -13,7 +13,7 @@ from filegrid.client.servers.context import Context
 from filegrid.errors import NoSpace, NoSuchPath, NotPermitted, VersionConflict
 from filegrid.head.log import corruption
 from filegrid.head.recovery import backups
-from filegrid.head.recovery.backups import IDLE_SECONDS, MAX_LENT
+from filegrid.head.recovery.backups import IDLE_SECONDS, MAX_DOWNLOADS
 from filegrid.model import Role
 from filegrid.protocol.wire import backup_pb2
 from filegrid.storage.backup_file import HEADER_BYTES, verify
@@ -114,14 +114,14 @@ class BackingUp(HeadsCase):
         """It is not made; the head that found the damage ends, and another one makes it."""
         self.put("/f", b"x")
         damaged = self.leader()
-        look, malformed = corruption.look_for_damage, sqlite3.DatabaseError("row 1 is missing")
+        look, malformed = corruption.check_integrity, sqlite3.DatabaseError("row 1 is missing")
 
         def look_for_damage(database: sqlite3.Connection) -> None:
             if damaged.node is not None:
                 raise malformed
             look(database)
 
-        self.patch(backups, "look_for_damage", look_for_damage)
+        self.patch(backups, "check_integrity", look_for_damage)
         self.back_up()
         self.assertIsNone(damaged.node)
         self.assertEqual(self.check(self.folder / "backup"), {"f"})
@@ -149,10 +149,10 @@ class BackingUp(HeadsCase):
     def test_nobody_reads(self) -> None:
         """What an operator asked for and did not read is dropped after a while."""
         session = self.operator.access.session
-        for _ in range(MAX_LENT):
+        for _ in range(MAX_DOWNLOADS):
             self.run_(session.call(backup_pb2.BeginBackup(), backup_pb2.BackupBegun))
         self.grid.advance(1)
-        self.assertEqual(len(self.copies()), MAX_LENT)
+        self.assertEqual(len(self.copies()), MAX_DOWNLOADS)
         self.grid.advance(IDLE_SECONDS + 1)
         self.assertEqual(self.copies(), [])
         self.back_up()

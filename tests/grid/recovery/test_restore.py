@@ -17,7 +17,7 @@ from filegrid.errors import (
     Unavailable,
     WrongGrid,
 )
-from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
+from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
 from filegrid.head.state.grants import NOBODY
 from filegrid.head.state.schema import Registers
 from filegrid.model import Role
@@ -59,7 +59,7 @@ class RestoreCase(HeadsCase):
         data = self.file.read_bytes()
         verify(lambda length, offset: data[offset : offset + length], "backup")
         image = data[HEADER_BYTES:]
-        birth = Birth(
+        birth = NewLineage(
             grid_id=grid_id,
             name=machine.name,
             lineage=lineage,

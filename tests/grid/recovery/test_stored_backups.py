@@ -12,7 +12,7 @@ from filegrid.config.settings import BackupSettings
 from filegrid.deploy.surviving_state import newest
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
-from filegrid.head.recovery.lineage import Birth, begin_lineage, open_image
+from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
 from filegrid.head.recovery.salvage import Salvage
 from filegrid.head.servers.internal_session import InternalSession
 from filegrid.model import Role
@@ -152,7 +152,7 @@ class Keeping(HeadsCase):
         header, read = self.find()
         self.assertEqual(header.files, 1)
         first = self.grid.heads[0]
-        birth = Birth(grid_id="simulated", name=first.name, lineage=2, rng=random.Random(1))
+        birth = NewLineage(grid_id="simulated", name=first.name, lineage=2, rng=random.Random(1))
         begin_lineage(
             first.disk,
             "/data",

@@ -8,8 +8,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.inline import replay
-from filegrid.head.inline.replay import recall
-from filegrid.head.log.entry import Logged
+from filegrid.head.inline.replay import replay_inline
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import LATEST
@@ -47,7 +47,7 @@ class Recalls(SynchronousTestCase):
         log = Journal.open(self.disk, "/head/log", LogSizes(segment_bytes=1))
         log.begin_at(first)
         for entry in self.driver.log[first - 1 :]:
-            log.append([Logged.of(entry)])
+            log.append([EncodedEntry.of(entry)])
         database = self.disk.database("/head/names.db")
         Namespace(database).apply(self.driver.log)
         return log, Namespace(database)
@@ -65,7 +65,7 @@ class Recalls(SynchronousTestCase):
         last = self.put("/last")
         log, state = self.crashed()
         self.assertEqual(state.count_missing(), 1)  # the copy had the first one written
-        self.assertEqual(recall(log, state), 0)
+        self.assertEqual(replay_inline(log, state), 0)
         copy = state.stat("/copy").content_id
         found = [state.data_of(one, 0) for one in (first, copy, last, removed, settled)]
         self.assertEqual(found, [b"/first", b"/first", b"/last", None, None])
@@ -84,7 +84,7 @@ class Recalls(SynchronousTestCase):
                 self.driver.make("/")
             self.driver.apply(repeated)
         log, state = self.crashed()
-        self.assertEqual(recall(log, state), 0)
+        self.assertEqual(replay_inline(log, state), 0)
         found = [state.data_of(one, 0) for one in (early, again)]
         self.assertEqual(found, [b"/early", b"/again"])
 
@@ -106,14 +106,14 @@ class Recalls(SynchronousTestCase):
         )
         self.assertEqual(list(outcome.published), [added.id])
         log, state = self.crashed()
-        self.assertEqual((recall(log, state), state.data_of(early, 0)), (0, b"/early"))
+        self.assertEqual((replay_inline(log, state), state.data_of(early, 0)), (0, b"/early"))
 
     def test_lost(self) -> None:
         """What the log has lost as well is missing, and said to be; all else is there."""
         lost, kept = self.put("/lost"), self.put("/kept")
         self.driver.put("/long", long := self.driver.new_chunk())
         log, state = self.crashed(first=len(self.driver.log) - 1)
-        self.assertEqual(recall(log, state), 1)
+        self.assertEqual(replay_inline(log, state), 1)
         state.add_inline_placeholders()
         state.mark_inline_lost()
         self.assertEqual(state.count_missing(), 0)

@@ -20,9 +20,9 @@ from filegrid.errors import Busy, DiskFailed, GridError, NoSpace, NoSuchPath, No
 from filegrid.head.log import commit_pipeline as ledger_module
 from filegrid.head.log import state_executor
 from filegrid.head.log.commit_pipeline import CommitPipeline
-from filegrid.head.log.head_log import GATHER_SECONDS, HeadLog
+from filegrid.head.log.head_log import FOLLOWER_BATCH_SECONDS, HeadLog
 from filegrid.head.log.journal import Journal, LogSizes
-from filegrid.head.log.state_executor import LONG_TURN_SECONDS, ROOM_SECONDS, SLOW_SECONDS
+from filegrid.head.log.state_executor import LONG_TURN_SECONDS, NO_SPACE_RETRY_SECONDS, SLOW_SECONDS
 from filegrid.head.state import namespace
 from filegrid.head.state.commands import is_cheap
 from filegrid.head.state.namespace import Namespace
@@ -213,7 +213,7 @@ class Little(LedgerTestCase):
     def test_at_once(self) -> None:
         """What few wait for is applied without another thread, as soon as a majority has it."""
         self.patch(state_executor, "is_cheap", is_cheap)
-        self.patch(state_executor, "MAX_AT_ONCE", 2)
+        self.patch(state_executor, "MAX_APPLIED_PER_TICK", 2)
         self.threads.stepped = True
         few = self.begin(self.command(1))
         self.threads.step("journal")
@@ -237,7 +237,7 @@ class Little(LedgerTestCase):
         where nobody waits for that any more."""
         self.patch(state_executor, "is_cheap", is_cheap)
         self.threads.stepped = True
-        copy = Deferred.fromCoroutine(self.log.whole_state().__aenter__())
+        copy = Deferred.fromCoroutine(self.log.complete_database().__aenter__())
         self.threads.step("journal")  # has looked whether there is room
         copy.cancel()
         self.failureResultOf(copy)
@@ -417,7 +417,7 @@ class Restarts(LedgerTestCase):
             self.start(epoch=2)
             for sequence in (1, 2, 3):
                 self.successResultOf(self.begin(self.command(sequence)))
-                self.clock.advance(ROOM_SECONDS)
+                self.clock.advance(NO_SPACE_RETRY_SECONDS)
             self.assertEqual((self.fatal, self.journal.first_index, len(logs)), ([], 1, 1))
             disk.capacity_bytes = capacity_bytes
             self.successResultOf(self.begin(self.command(4)))
@@ -469,7 +469,7 @@ class Ends(LedgerTestCase):
         self.assertNotIsInstance(error, NotLeader)
         self.assertIn("may be in the log", str(error))
         self.log.commit_to(4)  # by the next leader
-        self.clock.advance(GATHER_SECONDS)
+        self.clock.advance(FOLLOWER_BATCH_SECONDS)
         self.assertEqual(self.namespace.stat("/1").path, "/1")
 
     def test_being_written(self) -> None:

@@ -17,8 +17,8 @@ from filegrid.election.messages import LogPosition
 from filegrid.election.quorum import Member
 from filegrid.errors import DiskFailed, GridError, NotLeader
 from filegrid.head.log import state_executor
-from filegrid.head.log.entry import Logged
-from filegrid.head.log.head_log import GATHER_SECONDS, HeadLog
+from filegrid.head.log.entry import EncodedEntry
+from filegrid.head.log.head_log import FOLLOWER_BATCH_SECONDS, HeadLog
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.head.log.state_executor import MAX_APPLIED
 from filegrid.head.state import snapshot
@@ -36,22 +36,22 @@ def yes() -> bool:
     return True
 
 
-def entries(first: int, last: int, epoch: int = 1) -> list[Logged]:
+def entries(first: int, last: int, epoch: int = 1) -> list[EncodedEntry]:
     command = journal.Command(barrier=journal.Barrier(leader=f"of {epoch}"), log_time_ms=first)
     return [
-        Logged.of(journal.Entry(epoch=epoch, index=index, command=command))
+        EncodedEntry.of(journal.Entry(epoch=epoch, index=index, command=command))
         for index in range(first, last + 1)
     ]
 
 
-def configure(index: int, epoch: int, *members: Member) -> Logged:
+def configure(index: int, epoch: int, *members: Member) -> EncodedEntry:
     voters = [journal.Voter(name=one.name, incarnation=one.incarnation) for one in members]
     command = journal.Command(configure=journal.Configure(voters=voters))
-    return Logged.of(journal.Entry(epoch=epoch, index=index, command=command))
+    return EncodedEntry.of(journal.Entry(epoch=epoch, index=index, command=command))
 
 
 def message(
-    prev: int, prev_epoch: int, new: Sequence[Logged] = (), commit: int = 0
+    prev: int, prev_epoch: int, new: Sequence[EncodedEntry] = (), commit: int = 0
 ) -> AppendEntries:
     return AppendEntries(
         epoch=9,
@@ -136,7 +136,7 @@ class Following(HeadLogTestCase):
         starting until a release that knows it is there."""
         later = journal.RaiseLevel(level=LATEST + 1, release="9.9")
         command = journal.Command(raise_level=later)
-        raised = Logged.of(journal.Entry(epoch=1, index=4, command=command))
+        raised = EncodedEntry.of(journal.Entry(epoch=1, index=4, command=command))
         self.accept(message(0, 0, entries(1, 3), commit=3))
         self.accept(message(3, 1, [raised], commit=4))
         self.assertIn("9.9", str(self.fatal.pop()))
@@ -152,7 +152,7 @@ class Following(HeadLogTestCase):
         """A level holds from its entry on, until that is taken back; a restart finds it."""
         raise_level = journal.RaiseLevel(level=LATEST)
         command = journal.Command(raise_level=raise_level)
-        raised = Logged.of(journal.Entry(epoch=1, index=2, command=command))
+        raised = EncodedEntry.of(journal.Entry(epoch=1, index=2, command=command))
         self.accept(message(0, 0, [*entries(1, 1), raised]))
         self.assertEqual(self.log.level, LATEST)
         self.accept(message(1, 1, entries(2, 2, epoch=2)))
@@ -168,7 +168,7 @@ class Following(HeadLogTestCase):
         self.accept(message(0, 0, entries(1, 3), commit=2))
         self.accept(message(3, 1, entries(4, 5), commit=4))
         self.assertEqual(self.applied, [])
-        self.clock.advance(GATHER_SECONDS)
+        self.clock.advance(FOLLOWER_BATCH_SECONDS)
         self.assertEqual(self.applied, [1, 2, 3, 4])
         last = 5 + MAX_APPLIED
         self.accept(message(5, 1, entries(6, last), commit=last - 1))
@@ -285,7 +285,7 @@ class Replacing(HeadLogTestCase):
         self.restart()
         for index in range(1, 101):
             command = journal.Command(barrier=journal.Barrier(leader="x" * 1000))
-            entry = Logged.of(journal.Entry(epoch=1, index=index, command=command))
+            entry = EncodedEntry.of(journal.Entry(epoch=1, index=index, command=command))
             self.successResultOf(Deferred.fromCoroutine(self.log.append([entry], yes)))
             self.assertLess(self.log._recent.bytes, 11_100)
         found = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 200)))
@@ -397,7 +397,9 @@ class Disobeying(HeadLogTestCase):
 
 
 class Leading(HeadLogTestCase):
-    def append(self, new: Sequence[Logged], leads: Callable[[], bool] = yes) -> Deferred[None]:
+    def append(
+        self, new: Sequence[EncodedEntry], leads: Callable[[], bool] = yes
+    ) -> Deferred[None]:
         return Deferred.fromCoroutine(self.log.append(new, leads))
 
     def test_shipped_before_durable(self) -> None:
@@ -442,7 +444,7 @@ class Leading(HeadLogTestCase):
         time = self.successResultOf(Deferred.fromCoroutine(self.log.last_log_time_ms()))
         self.assertEqual(time, 1)
         command = journal.Command(log_time_ms=700)
-        late = Logged.of(journal.Entry(epoch=1, index=4, command=command))
+        late = EncodedEntry.of(journal.Entry(epoch=1, index=4, command=command))
         self.accept(message(3, 1, [late]))
         time = self.successResultOf(Deferred.fromCoroutine(self.log.last_log_time_ms()))
         self.assertEqual(time, 700)

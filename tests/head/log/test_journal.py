@@ -16,7 +16,7 @@ from twisted.trial import unittest
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace, UnsupportedVersion
 from filegrid.formats import LOG
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -26,10 +26,10 @@ FOLDER = "/node/log"
 FIRST = f"{FOLDER}/{1:020}.journal"
 
 
-def entries(first: int, last: int, epoch: int = 1) -> list[Logged]:
+def entries(first: int, last: int, epoch: int = 1) -> list[EncodedEntry]:
     command = journal.Command(barrier=journal.Barrier(leader="head-1"))
     return [
-        Logged.of(journal.Entry(epoch=epoch, index=index, command=command))
+        EncodedEntry.of(journal.Entry(epoch=epoch, index=index, command=command))
         for index in range(first, last + 1)
     ]
 
@@ -47,7 +47,7 @@ class JournalTestCase(unittest.SynchronousTestCase):
         self.disk = SimulatedDisk(random.Random(1))
         self.sizes = LogSizes()
 
-    def filled(self, *groups: Sequence[Logged]) -> Journal:
+    def filled(self, *groups: Sequence[EncodedEntry]) -> Journal:
         log = Journal.open(self.disk, FOLDER, self.sizes)
         for group in groups:
             log.append(group)
@@ -94,7 +94,7 @@ class Appending(JournalTestCase):
         """From the entry on that raises the log's level the first release refuses the log; before
         that, and once it was taken back, it reads all of it."""
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
-        entry = Logged.of(journal.Entry(epoch=1, index=4, command=raised))
+        entry = EncodedEntry.of(journal.Entry(epoch=1, index=4, command=raised))
         log = self.filled(entries(1, 3), [entry, *entries(5, 5)], entries(6, 7))
         self.assertEqual(self.versions(), [1, 2])
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 7)
@@ -108,11 +108,13 @@ class Appending(JournalTestCase):
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
         log = self.filled()
         log.begin_at(8)
-        log.append([Logged.of(journal.Entry(epoch=1, index=8, command=raised))])
+        log.append([EncodedEntry.of(journal.Entry(epoch=1, index=8, command=raised))])
         self.assertEqual(self.versions(), [2])
         log.truncate_from(8)
         self.assertEqual(self.versions(), [1])
-        log.append([Logged.of(journal.Entry(epoch=1, index=8, command=raised)), *entries(9, 9)])
+        log.append(
+            [EncodedEntry.of(journal.Entry(epoch=1, index=8, command=raised)), *entries(9, 9)]
+        )
         log.append(entries(10, 11))
         self.disk.crash()
         self.assertHolds(Journal.open(self.disk, FOLDER), 8, 11)
@@ -211,7 +213,7 @@ class Appending(JournalTestCase):
                 log.append(entries(acknowledged + 1, attempted))
                 acknowledged = attempted
                 if rng.random() < 0.5:
-                    log.write_ahead()
+                    log.preallocate()
                 if rng.random() < 0.2:
                     log.compact_below(rng.randint(1, acknowledged + 1))
         except DiskFailed:
@@ -234,7 +236,7 @@ class Zeros(JournalTestCase):
 
     def test_written_over(self) -> None:
         """Groups take their place, and the file does not grow; a start cuts what is left."""
-        self.assertEqual([self.log.write_ahead() for _ in range(2)], [True, False])
+        self.assertEqual([self.log.preallocate() for _ in range(2)], [True, False])
         self.log.append(entries(4, 5))
         self.assertEqual(self.size(), self.end + 1000)
         self.disk.crash()
@@ -244,43 +246,43 @@ class Zeros(JournalTestCase):
     def test_within_the_segment(self) -> None:
         """None are written where no group will go."""
         self.sizes = LogSizes(ahead_bytes=1000, segment_bytes=1000)
-        self.assertFalse(self.filled(entries(4, 4)).write_ahead())
+        self.assertFalse(self.filled(entries(4, 4)).preallocate())
 
     def test_next_segment(self) -> None:
         """One that ends early, as the level is raised, keeps none: they would be damage there."""
-        self.log.write_ahead()
+        self.log.preallocate()
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
-        self.log.append([Logged.of(journal.Entry(epoch=1, index=4, command=raised))])
+        self.log.append([EncodedEntry.of(journal.Entry(epoch=1, index=4, command=raised))])
         self.disk.crash()
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 4)
 
     def test_taken_back(self) -> None:
         """What is cut before them stays away."""
-        self.log.write_ahead()
+        self.log.preallocate()
         self.log.append(entries(4, 9))
         self.log.truncate_from(3)
         self.log.append(entries(3, 3, epoch=2))
-        self.log.write_ahead()
+        self.log.preallocate()
         self.disk.crash()
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
 
     def test_no_room(self) -> None:
         """The log goes on without them."""
         self.disk.fail_next("pwrite", errno.ENOSPC)
-        self.assertFalse(self.log.write_ahead())
+        self.assertFalse(self.log.preallocate())
         self.log.append(entries(4, 4))
         self.assertHolds(self.log, 1, 4)
 
     def test_failed_sync(self) -> None:
         """That is as final as a group's (R16)."""
         self.disk.fail_next("datasync", errno.ENOSPC)
-        self.assertRaises(NoSpace, self.log.write_ahead)
+        self.assertRaises(NoSpace, self.log.preallocate)
         self.assertRaises(DiskFailed, self.log.append, entries(4, 4))
 
     def test_unwritten_is_unreadable(self) -> None:
         """Memory's copy is saved, though it ends with them."""
         self.disk.fail_next("datasync", errno.EIO)
-        self.assertRaises(DiskFailed, self.log.write_ahead)
+        self.assertRaises(DiskFailed, self.log.preallocate)
         self.disk.kill()
         self.disk.fail_next("pread", errno.EIO)
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
@@ -288,7 +290,7 @@ class Zeros(JournalTestCase):
     def test_closed(self) -> None:
         """The folder may be another process's by then."""
         self.log.close()
-        self.assertEqual((self.log.write_ahead(), self.size()), (False, self.end))
+        self.assertEqual((self.log.preallocate(), self.size()), (False, self.end))
 
 
 class Damage(JournalTestCase):

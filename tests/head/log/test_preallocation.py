@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 
 from filegrid.errors import DiskFailed
-from filegrid.head.log.journal import MAX_ZEROS_BYTES, LogSizes, path_of
-from filegrid.head.log.preallocation import Ahead
+from filegrid.head.log.journal import MAX_ZEROS_BYTES, LogSizes, segment_path
+from filegrid.head.log.preallocation import Preallocator
 from filegrid.storage.disk import read_file
 from tests.head.log.test_head_log import HeadLogTestCase, entries, message
 
@@ -16,13 +16,13 @@ class Turns(HeadLogTestCase):
         super().setUp()
         self.sizes = LogSizes(ahead_bytes=3 * MAX_ZEROS_BYTES)
         self.restart()
-        self.ahead = Ahead(self.log)
+        self.ahead = Preallocator(self.log)
         self.accept(message(0, 0, entries(1, 1)))
         self.ahead.turn()
 
     def steps(self) -> int:
         """Of zeros that were written."""
-        return len(read_file(self.disk, path_of("/node/log", 1))) // MAX_ZEROS_BYTES
+        return len(read_file(self.disk, segment_path("/node/log", 1))) // MAX_ZEROS_BYTES
 
     def test_quiet(self) -> None:
         """They are written once nothing came between two turns."""

@@ -16,10 +16,10 @@ from twisted.trial import unittest
 from filegrid.election.quorum import Member
 from filegrid.errors import DeadlineExceeded, GridError, Unavailable
 from filegrid.head.log import replication as shipping_module
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.journal import Journal
-from filegrid.head.log.replication import Shipping, committed
+from filegrid.head.log.replication import LogReplicator, quorum_index
 from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.rpc.link import Link
@@ -37,19 +37,19 @@ class Committed(unittest.SynchronousTestCase):
     def test_majority(self) -> None:
         """Committed is what a majority of the voters holds; who is not known holds nothing."""
         three = {A, B, C}
-        self.assertEqual(committed({A: 7}, {A}), 7)
-        self.assertEqual(committed({A: 7}, {A, B}), 0)
-        self.assertEqual(committed({A: 7, B: 5}, {A, B}), 5)
-        self.assertEqual(committed({A: 7, B: 5}, three), 5)
-        self.assertEqual(committed({A: 7, B: 5, C: 6}, three), 6)
-        self.assertEqual(committed({A: 7, B: 5, C: 6, D: 3}, {*three, D}), 5)
-        self.assertEqual(committed({A: 9, B: 8, C: 2, D: 1, E: 0}, {*three, D, E}), 2)
-        self.assertEqual(committed({A: 7}, set()), 0)
+        self.assertEqual(quorum_index({A: 7}, {A}), 7)
+        self.assertEqual(quorum_index({A: 7}, {A, B}), 0)
+        self.assertEqual(quorum_index({A: 7, B: 5}, {A, B}), 5)
+        self.assertEqual(quorum_index({A: 7, B: 5}, three), 5)
+        self.assertEqual(quorum_index({A: 7, B: 5, C: 6}, three), 6)
+        self.assertEqual(quorum_index({A: 7, B: 5, C: 6, D: 3}, {*three, D}), 5)
+        self.assertEqual(quorum_index({A: 9, B: 8, C: 2, D: 1, E: 0}, {*three, D, E}), 2)
+        self.assertEqual(quorum_index({A: 7}, set()), 0)
 
     def test_no_vote(self) -> None:
         """Heads without a vote, and other incarnations, do not count (R2)."""
         another = Member(B.name, b"2")
-        self.assertEqual(committed({A: 7, another: 7, D: 7}, {A, B, C}), 0)
+        self.assertEqual(quorum_index({A: 7, another: 7, D: 7}, {A, B, C}), 0)
 
 
 class Head:
@@ -62,7 +62,7 @@ class Head:
         disk.make_folders("/node")
         opened = Journal.open(disk, "/node/log")
         if log:
-            opened.append([Logged.of(one) for one in log])
+            opened.append([EncodedEntry.of(one) for one in log])
         self.namespace = Namespace(disk.database("/node/names.db"))
         self.runtime = runtime_of(clock, disk, SimulatedThreads(clock))
         self.log = HeadLog(
@@ -138,7 +138,7 @@ class ShippingCase(unittest.SynchronousTestCase):
         self.pass_time(1)
         self.wire = Wire(self.clock, self.follower)
         self.linked = True
-        self.shipping = Shipping(
+        self.shipping = LogReplicator(
             self.leader.runtime,
             self.leader.log,
             me=A,
@@ -168,7 +168,7 @@ class ShippingCase(unittest.SynchronousTestCase):
         self.clock.advance(max(0.0, end - self.clock.seconds()))
 
     def adding(self, new: Sequence[journal.Entry]) -> Deferred[None]:
-        logged = [Logged.of(one) for one in new]
+        logged = [EncodedEntry.of(one) for one in new]
         return Deferred.fromCoroutine(self.leader.log.append(logged, lambda: True))
 
     def append(self, new: Sequence[journal.Entry]) -> None:
@@ -386,9 +386,9 @@ class Ships(ShippingCase):
         first = self.leader.log.last_index
         for _ in range(6):
             self.append(self.entry(1))
-        self.assertEqual(len(self.wire.sent) - sent, shipping_module.MAX_UNANSWERED)
+        self.assertEqual(len(self.wire.sent) - sent, shipping_module.MAX_IN_FLIGHT)
         self.pass_time(1)
-        self.assertEqual(self.leader.log.commit_index, first + shipping_module.MAX_UNANSWERED)
+        self.assertEqual(self.leader.log.commit_index, first + shipping_module.MAX_IN_FLIGHT)
         self.pass_time(1.1)
         self.assertEqual(self.leader.log.commit_index, first + 6)
         self.finish()

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.election.codec import to_wire
 from filegrid.election.messages import Election, LeaseGrant, LogPosition, Message, Vote
 from filegrid.errors import GridError, OutdatedDisk, Unavailable
-from filegrid.head.log.rollback import Facts, RollbackDetector
+from filegrid.head.log.rollback import DiskProgress, RollbackDetector
 from filegrid.model import Identity, Role
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import frame_pb2
@@ -50,14 +50,14 @@ class RollbackCase(SynchronousTestCase):
 class Meets(RollbackCase):
     def test_restarts(self) -> None:
         """One that has all that it said is welcome, however often it starts."""
-        self.rollback.hear(self.meet(1, 10, 2), Facts(log_index=15, epoch=3))
+        self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15, epoch=3))
         self.meet(1, 10, 2)  # another link to the same process
-        self.rollback.hear(self.meet(2, 15, 3), Facts(log_index=16))
+        self.rollback.hear(self.meet(2, 15, 3), DiskProgress(log_index=16))
         self.meet(5, 16, 3)
 
     def test_entries_lost(self) -> None:
         """Entries that it had, and that are committed, are missed, at every start."""
-        self.rollback.hear(self.meet(1, 10, 2), Facts(log_index=15))
+        self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15))
         self.assertIn("entries up to 14", self.refuse(2, 14, 2))
         self.refuse(3, 14, 9)
         self.meet(4, 15, 2)
@@ -85,12 +85,12 @@ class Meets(RollbackCase):
         """What an earlier process said and what comes late counts against a later one."""
         link = self.meet(1, 10, 2)
         self.meet(2, 10, 2)
-        self.rollback.hear(link, Facts(log_index=11))
+        self.rollback.hear(link, DiskProgress(log_index=11))
         self.refuse(2, 10, 2)
 
     def test_other_incarnation(self) -> None:
         """One that was emptied has promised nothing."""
-        self.rollback.hear(self.meet(9, 10, 2), Facts(log_index=15, epoch=9))
+        self.rollback.hear(self.meet(9, 10, 2), DiskProgress(log_index=15, epoch=9))
         self.meet(1, 0, 0, incarnation=b"j")
 
 

@@ -8,7 +8,7 @@ import sqlite3
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import NoSpace
-from filegrid.head.recovery.lineage import Birth, begin_lineage
+from filegrid.head.recovery.lineage import NewLineage, begin_lineage
 from filegrid.head.state.schema import open_schema
 from filegrid.protocol.wire.access_pb2 import Revocation
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -18,7 +18,7 @@ class Beginning(SynchronousTestCase):
     def test_full(self) -> None:
         """Who restores a grid onto a full disk is told that it is full, and which."""
         disk = SimulatedDisk(random.Random(1))
-        birth = Birth(grid_id="g", name="head-1", lineage=2, rng=random.Random(1))
+        birth = NewLineage(grid_id="g", name="head-1", lineage=2, rng=random.Random(1))
 
         def fill(path: str) -> sqlite3.Connection:
             database = disk.database(path)

@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.log.entry import Logged
+from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal, LogSizes
 from filegrid.head.recovery.lineage import LOG, STATE
 from filegrid.head.recovery.survivor import catch_up
@@ -54,7 +54,7 @@ class DamagedLogs(SynchronousTestCase):
             driver.make(f"/{len(driver.log)}")
         log = Journal.open(disk, f"/head/{LOG}", LogSizes(segment_bytes=segment_bytes))
         for entry in driver.log:
-            log.append([Logged.of(entry)])
+            log.append([EncodedEntry.of(entry)])
         with closing(disk.database(f"/head/{STATE}")) as database:
             Namespace(database).apply(driver.log[:APPLIED])
         disk.flip_bits(f"/head/{LOG}/{damaged_index:020}.journal", offset)
@@ -98,9 +98,9 @@ class DamagedLogs(SynchronousTestCase):
         first = applied - len(short)
         together = [driver.log[first - 1 : applied - 1]]  # written at once
         for group in [[one] for one in driver.log[: first - 1]] + together:
-            log.append([Logged.of(entry) for entry in group])
+            log.append([EncodedEntry.of(entry) for entry in group])
         for entry in driver.log[applied - 1 :]:
-            log.append([Logged.of(entry)])
+            log.append([EncodedEntry.of(entry)])
         with closing(disk.database(f"/head/{STATE}")) as database:
             Namespace(database).apply(driver.log[:applied])
         disk.flip_bits(f"/head/{LOG}/{first:020}.journal", 60)
@@ -122,7 +122,7 @@ class DamagedLogs(SynchronousTestCase):
         short = [self.short(driver, name) for name in ("/before", "/damaged", "/behind")]
         log = Journal.open(disk, f"/head/{LOG}")
         for entry in driver.log:
-            log.append([Logged.of(entry)])
+            log.append([EncodedEntry.of(entry)])
         with closing(disk.database(f"/head/{STATE}")) as database:
             Namespace(database).apply(driver.log)
         segment = log._segments[-1]

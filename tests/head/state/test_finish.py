@@ -11,8 +11,8 @@ from unittest import mock
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
-from filegrid.head.log.corruption import damage_of, explained, reason_of
-from filegrid.head.log.state_transfer import finish
+from filegrid.head.log.corruption import as_corruption, as_fatal_error, diagnose
+from filegrid.head.log.state_transfer import reconcile_log
 from filegrid.head.state import namespace
 from filegrid.model import Identity, Role
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -38,7 +38,7 @@ class Interrupted(SynchronousTestCase):
         if log_epoch:
             journal = mock.Mock(first_index=1, last_index=1000)
             journal.read.return_value = [mock.Mock(epoch=log_epoch)]
-        finish(disk, folder, journal, state)
+        reconcile_log(disk, folder, journal, state)
         return journal
 
     def test_taken_in(self) -> None:
@@ -67,7 +67,7 @@ class LeftBehind(SynchronousTestCase):
             disk.create(folder.within(name)).pwrite([b"x"], 0)
         state, journal = mock.Mock(), mock.Mock(first_index=1, last_index=0)
         state.registers.return_value = mock.Mock(applied_index=0)
-        finish(disk, folder, journal, state)
+        reconcile_log(disk, folder, journal, state)
         self.assertEqual(disk.names("/data"), names)
 
 
@@ -80,15 +80,15 @@ class Quota(SynchronousTestCase):
         folder = DataFolder.open(
             disk, "/data", identity=identity, create=True, rng=random.Random(1)
         )
-        found = damage_of(sqlite3.OperationalError("disk I/O error"))
+        found = as_corruption(sqlite3.OperationalError("disk I/O error"))
         assert found is not None
-        self.assertEqual(explained(disk, folder, found).what, found.what)  # it went by
+        self.assertEqual(diagnose(disk, folder, found).what, found.what)  # it went by
         disk.starved = True
-        self.assertEqual(explained(disk, folder, found).what, found.what)  # nobody can look
+        self.assertEqual(diagnose(disk, folder, found).what, found.what)  # nobody can look
         disk.starved = False
         disk.quota_bytes = 0
-        self.assertIsInstance(explained(disk, folder, found), NoSpace)
-        for error in (found, explained(disk, folder, found)):
+        self.assertIsInstance(diagnose(disk, folder, found), NoSpace)
+        for error in (found, diagnose(disk, folder, found)):
             self.assertIn("quota", str(error))
             self.assertNotIn("folder", str(error))
 
@@ -102,7 +102,7 @@ class Quota(SynchronousTestCase):
             database.execute("PRAGMA max_page_count = 1")
             with self.assertRaises(sqlite3.OperationalError) as caught:
                 database.execute("CREATE TABLE one (id)")
-        error = explained(disk, folder, reason_of(caught.exception))
+        error = diagnose(disk, folder, as_fatal_error(caught.exception))
         self.assertIsInstance(error, NoSpace)
         self.assertRegex(str(error), "^/data: the disk is full; free or add space")
 
@@ -134,4 +134,4 @@ class WrittenBack(SynchronousTestCase):
         self.disk.fail_next("datasync", errno.EIO)
         with self.assertRaises(sqlite3.OperationalError) as caught:
             self.fill(100)
-        self.assertIsInstance(damage_of(caught.exception), DiskFailed)
+        self.assertIsInstance(as_corruption(caught.exception), DiskFailed)
