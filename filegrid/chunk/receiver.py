@@ -17,7 +17,7 @@ from filegrid.chunk.volumes import Volumes
 from filegrid.errors import DeadlineExceeded, GridError, IntegrityError
 from filegrid.model import Chunk, ChunkId, Digest
 from filegrid.net.rpc.exchange import Exchange
-from filegrid.net.rpc.flow_control import Brake, Lever, Signal
+from filegrid.net.rpc.flow_control import Brake, BrakeHandle, Signal
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import claimed, shielded
 from filegrid.protocol.connection import DataReceived
@@ -245,7 +245,7 @@ class Forwarder:
         self._link = link
         self._exchange = exchange
         self._brake: Brake | None = None
-        self._lever: Lever | None = None
+        self._lever: BrakeHandle | None = None
         self._gathered: list[memoryview] = []
         self._gathered_bytes = 0
         self._flush: IDelayedCall | None = None
@@ -253,7 +253,7 @@ class Forwarder:
     def start(self, brake: Brake) -> None:
         """Apply the next server's backpressure to the source from now on."""
         self._brake = brake
-        self._lever = Lever(brake)
+        self._lever = BrakeHandle(brake)
         self._link.carry(self._lever)
         self._exchange.answer.addBoth(self._release)
 

@@ -84,7 +84,7 @@ async def _make_key(operator: GridClient) -> Key:
 
 
 def _write(file: Path, values: Mapping[str, str]) -> None:
-    from filegrid.net.pki.authority import write_whole
+    from filegrid.net.pki.authority import write_atomically
 
     text = "".join(f"{name}={quote(value)}\n" for name, value in values.items())
-    write_whole(file, text.encode(), mode=0o600)
+    write_atomically(file, text.encode(), mode=0o600)

@@ -33,7 +33,7 @@ from filegrid.deploy.executables import twistd
 from filegrid.deploy.node_address import find_address, listen_for
 from filegrid.errors import AlreadyExists, InvalidRequest
 from filegrid.model import USERS, Address, Identity, Peer, Role
-from filegrid.net.pki.authority import Authority, Certificate, write_whole
+from filegrid.net.pki.authority import Authority, Certificate, write_atomically
 from filegrid.net.pki.certificates import Key, grid_of, key_to_pem, to_pem
 from filegrid.protocol.wire.joining_pb2 import Enrolled
 from filegrid.storage.data_folder import DataFolder
@@ -92,7 +92,7 @@ class JoinedHome:
         """
         authority = x509.load_der_x509_certificate(enrolled.authority)
         chain = [x509.load_der_x509_certificate(one) for one in enrolled.certificates]
-        write_whole(self._folder / AUTHORITY, to_pem(authority), mode=0o644)
+        write_atomically(self._folder / AUTHORITY, to_pem(authority), mode=0o644)
         if self.address is None:
             command = self._fill_for_user(enrolled, grid_of(authority))
         else:
@@ -108,7 +108,9 @@ class JoinedHome:
         if chunk_bytes := enrolled.settings.get("grid.chunk_bytes"):
             grid["chunk_bytes"] = int(chunk_bytes)
         tls: dict[str, Toml] = {"certificate": CERTIFICATE, "authority": AUTHORITY}
-        write_whole(self.config_file, write_toml({"grid": grid, "tls": tls}).encode(), mode=0o644)
+        write_atomically(
+            self.config_file, write_toml({"grid": grid, "tls": tls}).encode(), mode=0o644
+        )
         return ["filegrid", "status", "--grid", str(self.config_file)]
 
     def _fill_for_node(self, enrolled: Enrolled, identity: Identity, address: Address) -> list[str]:
@@ -127,14 +129,14 @@ class JoinedHome:
         }
         if identity.role is Role.HEALTH and "node.health" not in self._settings:
             values["node.health"] = _with(enrolled.health, Peer(identity.name, address))
-        write_whole(self.config_file, fill_sample(role, values).encode(), mode=0o644)
+        write_atomically(self.config_file, fill_sample(role, values).encode(), mode=0o644)
         settings = load(self.config_file, role)
         if identity.role is Role.CHUNK:
             _make_data(settings, identity)
         service = f"filegrid-{role}"
         self.unit_file = self._folder / f"{service}.service"
         text = unit(self.config_file, user=pwd.getpwuid(os.geteuid()).pw_name)
-        write_whole(self.unit_file, text.encode(), mode=0o644)
+        write_atomically(self.unit_file, text.encode(), mode=0o644)
         return [*twistd(), service, "--config", str(self.config_file)]
 
     def _values(self, role: str, shared: Mapping[str, str]) -> dict[str, Toml]:
@@ -153,7 +155,7 @@ class JoinedHome:
             found = load_pem_private_key(file.read_bytes(), None)
         except FileNotFoundError:
             found = ec.generate_private_key(ec.SECP256R1())
-            write_whole(file, key_to_pem(found), mode=0o600)
+            write_atomically(file, key_to_pem(found), mode=0o600)
         except (TypeError, ValueError):
             raise InvalidRequest("is damaged", str(file), advice="remove it") from None
         assert isinstance(found, ec.EllipticCurvePrivateKey)  # written above
@@ -187,7 +189,7 @@ def create(
         "authority": str(authority.certificate_file.relative_to(folder)),
     }
     text = write_toml({"grid": {"id": authority.grid_id, "heads": heads}, "tls": tls})
-    write_whole(config, text.encode(), mode=0o644)
+    write_atomically(config, text.encode(), mode=0o644)
     assert home.unit_file is not None
     return command, home.unit_file, config
 

@@ -1,4 +1,4 @@
-"""The real runtime: Twisted's reactor, threads, TLS over TCP and the machine's disks."""
+"""The production runtime: Twisted's reactor, threads, TLS over TCP and real disks."""
 
 from __future__ import annotations
 
@@ -28,15 +28,15 @@ from filegrid.storage import descriptors
 
 T = TypeVar("T")
 
-_CLOCK_BOOTTIME = 7  # from <linux/time.h>; Python builds for an old C library lack the name
+_CLOCK_BOOTTIME = 7  # from <linux/time.h>; missing in Python builds for an old C library
 
 boot_seconds: Callable[[], float] = partial(time.clock_gettime, _CLOCK_BOOTTIME)
-"""Seconds since the machine started, its sleep included; no wall clock moves them (R5)."""
+"""Return the seconds since boot, including suspend, unaffected by the wall clock (R5)."""
 
 
 @implementer(IReactorTime)
 class BootClock:
-    """The reactor's timers, and time that neither leaps nor stands still while asleep (R5)."""
+    """The reactor's timers, with a clock that never jumps and keeps running in suspend (R5)."""
 
     seconds = staticmethod(boot_seconds)
 
@@ -54,18 +54,18 @@ class BootClock:
 
 
 class ReactorThreads:
-    """:class:`filegrid.runtime.Threads`: a pool, and a single thread for every lane.
+    """The real :class:`filegrid.runtime.Threads`: a thread pool, and one thread per lane.
 
-    Used from the reactor's thread only. Threads are made as they are needed.
+    Use it only from the reactor thread. Threads are started on demand.
 
-    :param most: the pool's threads; calls above that number wait.
+    :param max_threads: the size of the pool. Further calls are queued.
     """
 
-    def __init__(self, reactor: Any, most: int) -> None:
+    def __init__(self, reactor: Any, max_threads: int) -> None:
         self.reactor = reactor
         self._stopped = False
-        self._most = most
-        self._pool = _pool(most, "filegrid")
+        self._max_threads = max_threads
+        self._pool = _pool(max_threads, "filegrid")
         self._lanes: dict[str, _Lane] = {}
 
     def run(self, work: Callable[..., T], *args: object) -> Deferred[T]:
@@ -73,19 +73,21 @@ class ReactorThreads:
         return self.measured("disk", run, work, *args)
 
     def lane(self, name: str) -> Threads:
-        """The lane of this name; the same one at every call."""
+        """Return the lane with this name, creating it on first use."""
         if name not in self._lanes:
             self._lanes[name] = _Lane(self, name)
         return self._lanes[name]
 
     def more(self) -> None:
-        """Begin as many threads again: those that there are may hang, each with a lost disk."""
+        """Grow the pool by its original size, to replace threads that are blocked on a lost
+        disk.
+        """
         if not self._stopped:
-            most = self._pool.max + self._most
-            self._pool.adjustPoolsize(minthreads=most, maxthreads=most)
+            max_threads = self._pool.max + self._max_threads
+            self._pool.adjustPoolsize(minthreads=max_threads, maxthreads=max_threads)
 
     def stop(self) -> None:
-        """Wait for the work that was begun or queued, and let all threads end."""
+        """Wait for running and queued work, then stop all threads."""
         if self._stopped:
             return
         self._stopped = True
@@ -96,17 +98,16 @@ class ReactorThreads:
     def measured(
         self, part: str, run: Callable[..., Deferred[T]], work: Callable[..., T], *args: object
     ) -> Deferred[T]:
-        if self._stopped:  # nobody would do it, nor say so
+        if self._stopped:  # otherwise the call would never complete
             return fail(Unavailable("this node is stopping"))
         try:
             return measured(part, run, work, *args)
-        except RuntimeError as error:  # of a thread that could not be started; nothing was done
+        except RuntimeError as error:  # a thread could not be started, so the work did not run
             return fail(descriptors.no_thread(error))
 
 
 class _Lane:
-    """A thread with a queue in C: who hands something over here and gets it back has done less than
-    half of what that takes with Twisted's pools."""
+    """One thread with a SimpleQueue. A round trip costs less than half that of a Twisted pool."""
 
     def __init__(self, threads: ReactorThreads, name: str) -> None:
         self._name = name
@@ -121,7 +122,7 @@ class _Lane:
         return self._threads.lane(name)
 
     def stop(self) -> None:
-        """Wait for all that was queued."""
+        """Wait for all queued work, then stop the thread."""
         if self._thread is not None:
             self._queue.put(None)
             self._thread.join()
@@ -139,7 +140,7 @@ class _Lane:
                 outcome = work(*args)
             except BaseException:
                 outcome = Failure()
-            self._threads.reactor.callFromThread(_tell, done, outcome)
+            self._threads.reactor.callFromThread(_deliver, done, outcome)
 
         self._queue.put(do)
         return done
@@ -147,31 +148,31 @@ class _Lane:
     def _work(self) -> None:
         while (do := self._queue.get()) is not None:
             do()
-            del do  # it holds what it was given until the next one comes
+            del do  # release its arguments while waiting for the next call
 
 
-def _tell(done: Deferred[T], outcome: T | Failure) -> None:
-    if not done.called:  # by being cancelled
+def _deliver(done: Deferred[T], outcome: T | Failure) -> None:
+    if not done.called:  # it may have been cancelled
         done.callback(outcome)
 
 
-class _Awaited(Thread):
-    """A thread of a pool, which waits in the end also for one that could not be started."""
+class _PoolThread(Thread):
+    """A pool thread that can be joined even if it failed to start."""
 
     def join(self, timeout: float | None = None) -> None:
         if self.ident is not None:
             super().join(timeout)
 
 
-def _pool(most: int, name: str) -> ThreadPool:
-    pool = ThreadPool(minthreads=0, maxthreads=most, name=name)
-    pool.threadFactory = _Awaited
+def _pool(max_threads: int, name: str) -> ThreadPool:
+    pool = ThreadPool(minthreads=0, maxthreads=max_threads, name=name)
+    pool.threadFactory = _PoolThread
     pool.start()
     return pool
 
 
-class _Unawaited(Thread):
-    """A thread for whose end nobody waits, neither the reactor nor Python."""
+class _DaemonThread(Thread):
+    """A daemon thread that neither the reactor nor Python waits for at exit."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, daemon=True, **kwargs)
@@ -180,29 +181,29 @@ class _Unawaited(Thread):
         pass
 
 
-def leave_lookups(reactor: ReactorBase) -> None:
-    """Let a reactor of our own stop while names of hosts are looked up: where no server of names
-    answers, the system tries for half a minute or more, and nothing can take that back.
+def detach_dns_lookups(reactor: ReactorBase) -> None:
+    """Let a private reactor stop without waiting for DNS lookups in progress.
 
-    Nothing else runs in the reactor's own threads: our work has :class:`ReactorThreads`.
+    If no name server responds, a lookup takes half a minute or more and cannot be cancelled.
+    Nothing else runs in the reactor's own pool, since FileGrid uses :class:`ReactorThreads`.
     """
     pool = reactor.getThreadPool()
-    pool.threadFactory = _Unawaited
+    pool.threadFactory = _DaemonThread
 
 
 async def end_runtime(runtime: Runtime) -> None:
-    """Give back what a runtime holds of its reactor, which goes on: connections and threads."""
+    """Release a runtime's connections and threads, and leave its reactor running."""
     if isinstance(runtime.network, TlsNetwork):
         await runtime.network.connections.over()
     if isinstance(runtime.threads, ReactorThreads):
         runtime.threads.stop()
 
 
-def keep_steady(reactor: ReactorBase) -> None:
-    """Let a reactor's own time, which Twisted takes from the wall clock, go on without its steps.
+def make_monotonic(reactor: ReactorBase) -> None:
+    """Make a reactor's clock monotonic. By default, Twisted uses the wall clock.
 
-    They would fire all timers at once, or none for hours. As its time goes on from where it is,
-    this may be done at any moment, also to a reactor that others use.
+    A step of the wall clock would fire all timers at once, or none for hours. The new clock
+    continues from the current time, so this is safe at any moment, even on a shared reactor.
     """
     if "seconds" not in vars(reactor):
         ahead_seconds = reactor.seconds() - boot_seconds()
@@ -210,11 +211,11 @@ def keep_steady(reactor: ReactorBase) -> None:
 
 
 def make_runtime(reactor: Any, credentials: Credentials, threads: int = 8) -> Runtime:
-    """The world as it is. The threads end with the reactor."""
+    """Build the production runtime. Its threads stop when the reactor does."""
     from filegrid.storage.disk import RealDisk
 
     if isinstance(reactor, ReactorBase):
-        keep_steady(reactor)
+        make_monotonic(reactor)
     pool = ReactorThreads(reactor, threads)
     reactor.addSystemEventTrigger("during", "shutdown", pool.stop)
     clock = BootClock(reactor)

@@ -1,8 +1,8 @@
-"""The list of revoked certificates at nodes that have no log: learnt from the leading head.
+"""The certificate revocation list on nodes without a log, which fetch it from the leader.
 
-It is kept on disk, for the time after a start in which no head can be asked: the file ``revoked``,
-a page (:mod:`filegrid.storage.header`) of ``FGrevoke`` with a protobuf
-``filegrid.wire.RevokedList``.
+The list is stored so that it applies after a restart, before any head is reachable. The file
+``revoked`` is a header page (:mod:`filegrid.storage.header`) with the magic ``FGrevoke``,
+containing ``filegrid.wire.RevokedList``.
 """
 
 from __future__ import annotations
@@ -28,54 +28,54 @@ _log = Logger()
 
 
 class RevokedList:
-    """One node's copy. Making it reads the file, and blocks."""
+    """One node's copy of the revocation list. The constructor blocks to read the file."""
 
     def __init__(self, runtime: Runtime, folder: DataFolder) -> None:
         self._runtime = runtime
         self._path = folder.within(_NAME)
         self._lane = runtime.threads.lane("revoked")
-        self._stored = 0  # the state of the list on disk
-        self._tasks = Tasks("learning what was revoked")
+        self._stored = 0  # the state number of the list on disk
+        self._tasks = Tasks("fetching the revocation list")
         try:
             runtime.revocations.take(read_revoked(runtime.disk, folder.path))
             self._stored = runtime.revocations.state
-        except GridError as error:  # a head tells it anew
-            _log.error("whose certificates were revoked is not known yet: {error}", error=error)
+        except GridError as error:  # the leader will send it again
+            _log.error("could not load the certificate revocation list: {error}", error=error)
 
     def heard(self, link: Link, state: int) -> None:
-        """The leading head, on this link, has a list with this state."""
+        """Fetch the leader's list over `link` if its `state` differs from that of our copy."""
         known = (state, state) == (self._runtime.revocations.state, self._stored)
         if not known and not len(self._tasks):
-            self._tasks.begin(self._learn(link))
+            self._tasks.begin(self._fetch(link))
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
-    async def _learn(self, link: Link) -> None:
+    async def _fetch(self, link: Link) -> None:
         try:
-            told = await link.call(
+            revoked = await link.call(
                 wire.ListRevoked(), wire.RevokedList, timeout_seconds=ANSWER_SECONDS
             )
-            # Heeded at once, whatever becomes of the file.
-            self._runtime.revocations.take(told.revocations)
+            # Apply the list at once, even if storing it fails.
+            self._runtime.revocations.take(revoked.revocations)
             state = self._runtime.revocations.state
-            await self._lane.run(self._write, told)
+            await self._lane.run(self._write, revoked)
             self._stored = state
-        except GridError as error:  # the next heartbeat begins anew
-            _log.warn("what was revoked is not learnt: {error}", error=error)
+        except GridError as error:  # the next heartbeat retries
+            _log.warn("could not update the certificate revocation list: {error}", error=error)
 
-    def _write(self, told: wire.RevokedList) -> None:
-        body = told.SerializeToString()
+    def _write(self, revoked: wire.RevokedList) -> None:
+        body = revoked.SerializeToString()
         content = header.encode(_MAGIC, REVOKED.newest, body, header.FRONT_BYTES + len(body))
         with grid_errors(self._path):
             replace_file(self._runtime.disk, self._path, content, beside=NODE_FILE)
 
 
 def read_revoked(disk: Disk, folder: str) -> list[wire.Revocation]:
-    """What the data folder of a chunk server or health node has. Blocks.
+    """Read the list in the data folder of a chunk server or health node. This call blocks.
 
-    :raises IntegrityError: where the list is damaged.
-    :raises UnsupportedVersion: where a later release wrote it.
+    :raises IntegrityError: if the list is damaged.
+    :raises UnsupportedVersion: if a newer release wrote the list.
     """
     path = f"{folder}/{_NAME}"
     with grid_errors(path):

@@ -1,6 +1,6 @@
-"""What systemd wants to hear of a service: that it is ready, and that it is alive (sd_notify(3)).
+"""Send readiness and watchdog notifications to systemd (see sd_notify(3)).
 
-Elsewhere nobody listens, and nothing is said.
+Outside systemd, nothing is sent.
 """
 
 from __future__ import annotations
@@ -15,61 +15,64 @@ from twisted.logger import Logger
 from filegrid.net.tasks import Loop
 
 SEND_SECONDS = 1.0
-"""For which systemd may be too busy to listen. Everything else waits meanwhile."""
+"""The timeout for a notification if systemd is busy. The reactor is blocked meanwhile."""
 
 _log = Logger()
 
 
 class Supervisor:
-    """Whoever started this process, and ends it where it no longer says that it lives.
+    """The connection to the service manager, which kills the process if its watchdog pings stop.
 
-    The word comes from the reactor: a process whose reactor stands still serves nobody.
+    The pings come from the reactor, because a process with a stalled reactor cannot serve requests.
 
-    :param environment: as systemd made it for this process.
+    :param environment: the environment that systemd set for this process.
     """
 
     def __init__(self, clock: IReactorTime, environment: Mapping[str, str] = os.environ) -> None:
         self._address = environment.get("NOTIFY_SOCKET", "")
-        self._is_heard = True
+        self._last_send_ok = True
         seconds = _watchdog_seconds(environment) if self._address else None
-        self._pulse: Loop | None = None
+        self._watchdog: Loop | None = None
         if seconds is not None:
-            self._pulse = Loop(
-                clock, lambda: self._say("WATCHDOG=1"), seconds=seconds / 2, what="a sign of life"
+            self._watchdog = Loop(
+                clock,
+                lambda: self._notify("WATCHDOG=1"),
+                seconds=seconds / 2,
+                what="pinging the systemd watchdog",
             )
 
     def ready(self) -> None:
-        """From here on clients are served."""
-        self._say("READY=1")
-        if self._pulse is not None:
-            self._pulse.start()
+        """Report that the node is ready to serve, and start the watchdog pings."""
+        self._notify("READY=1")
+        if self._watchdog is not None:
+            self._watchdog.start()
 
     def stopping(self) -> None:
-        """What is under way comes to its end; signs of life go on."""
-        self._say("STOPPING=1")
+        """Report that the node is shutting down. Watchdog pings continue."""
+        self._notify("STOPPING=1")
 
     def stopped(self) -> None:
-        if self._pulse is not None:
-            self._pulse.stop()
+        if self._watchdog is not None:
+            self._watchdog.stop()
 
-    def _say(self, text: str) -> None:
+    def _notify(self, text: str) -> None:
         if not self._address:
             return
-        # A first "@" stands for the zero byte of a name that is in no folder.
+        # A leading "@" stands for the zero byte of an abstract socket address.
         address = "\0" + self._address[1:] if self._address[0] == "@" else self._address
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
                 sender.settimeout(SEND_SECONDS)
                 sender.sendto(text.encode(), address)
-            self._is_heard = True
+            self._last_send_ok = True
         except OSError as error:
-            if self._is_heard:  # or it is told again and again
-                _log.warn("systemd does not hear {text}: {error}", text=text, error=error)
-            self._is_heard = False
+            if self._last_send_ok:  # log only the first of consecutive failures
+                _log.warn("could not send {text} to systemd: {error}", text=text, error=error)
+            self._last_send_ok = False
 
 
 def _watchdog_seconds(environment: Mapping[str, str]) -> float | None:
-    """After which silence means death; None where nobody waits for this process."""
+    """Return the watchdog timeout in seconds, or None if this process has no watchdog."""
     microseconds = environment.get("WATCHDOG_USEC", "")
     pid = environment.get("WATCHDOG_PID", "")
     if not microseconds.isdecimal() or int(microseconds) == 0 or pid not in ("", str(os.getpid())):

@@ -18,7 +18,7 @@ from filegrid.errors import GridError, NotPermitted
 from filegrid.model import Address, Identity, Role
 from filegrid.net.certificate_renewal import Renewal
 from filegrid.net.pki.credentials import Credentials
-from filegrid.net.reactor import leave_lookups, make_runtime
+from filegrid.net.reactor import detach_dns_lookups, make_runtime
 from filegrid.net.systemd import Supervisor
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Runtime
@@ -95,7 +95,7 @@ class NodeService(Service):
     def startService(self) -> None:
         from twisted.internet import reactor
 
-        leave_lookups(reactor)  # type: ignore[arg-type]  # twistd's own
+        detach_dns_lookups(reactor)  # type: ignore[arg-type]  # twistd's own
         runtime = replace(make_runtime(reactor, self._credentials), known_heads=self._known_heads)
         runtime.tracer.slow_seconds = self._settings.log.slow_seconds
         opening = Opening(

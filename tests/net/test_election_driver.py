@@ -29,7 +29,7 @@ from filegrid.election.quorum import Member
 from filegrid.errors import DiskFailed, GridError
 from filegrid.model import Role
 from filegrid.net.election_driver import NO_SPACE_RETRY_SECONDS, ElectionDriver, peer_member
-from filegrid.net.rpc.flow_control import Gate
+from filegrid.net.rpc.flow_control import SendGate
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import election_pb2, frame_pb2
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -70,7 +70,7 @@ class FakeLink:
     """What is said over it, with what was on stable storage at that moment."""
 
     def __init__(self, case: CouncilTests, to: Member) -> None:
-        self.gate = Gate()
+        self.gate = SendGate()
         self._case = case
         self._to = to
 

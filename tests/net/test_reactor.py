@@ -22,7 +22,7 @@ from filegrid.net.reactor import (
     BootClock,
     ReactorThreads,
     boot_seconds,
-    leave_lookups,
+    detach_dns_lookups,
     make_runtime,
 )
 from tests.net.pki_fixtures import credentials
@@ -145,7 +145,7 @@ class RuntimeTests(SynchronousTestCase):
     def test_lookups_left(self) -> None:
         """Whoever stops does not wait for the name of a host that is still looked up."""
         reactor: Any = EPollReactor()
-        leave_lookups(reactor)
+        detach_dns_lookups(reactor)
         begun, over = threading.Event(), threading.Event()
 
         def look() -> None:

@@ -73,7 +73,7 @@ from filegrid.head.state.tree import FolderTree
 from filegrid.model import ChunkId, Epoch, Identity, SessionId, unique_id
 from filegrid.net.election_driver import ElectionDriver
 from filegrid.net.rpc.dial import DataPool
-from filegrid.net.rpc.keepalive import Pulse
+from filegrid.net.rpc.keepalive import Keepalive
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire.head_pb2 import OpenedFile, OpenFile
 from filegrid.protocol.wire.history_pb2 import GetHistory, History
@@ -222,7 +222,7 @@ def _full_grids_stay_full(patch: Patch) -> None:
 
 def _silence_not_noticed(patch: Patch) -> None:
     """A connection is there until somebody says that it is not."""
-    patch(Pulse, "start", lambda pulse: None)
+    patch(Keepalive, "start", lambda pulse: None)
 
 
 def _clients_ask_one_head(patch: Patch) -> None:

@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import InvalidRequest, Unavailable
 from filegrid.monitoring.tracer import Tracer
-from filegrid.net.reactor import leave_lookups
+from filegrid.net.reactor import detach_dns_lookups
 from filegrid.trace import enter
 
 T = TypeVar("T")
@@ -152,7 +152,7 @@ class _Loop:
     def __init__(self) -> None:
         self.process = os.getpid()
         self.reactor: Any = EPollReactor()
-        leave_lookups(self.reactor)
+        detach_dns_lookups(self.reactor)
         self.waiting: set[Future[Any]] = set()
         self.has_ended = False
         self.reactor.addSystemEventTrigger("before", "shutdown", self._end)

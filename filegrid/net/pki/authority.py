@@ -1,11 +1,11 @@
-"""The grid's own certificate authority.
+"""The grid's own certificate authority (CA).
 
-An authority is a folder: ``ca.pem``, its key ``ca.key`` (0600), and ``issued/`` with the newest
-certificate of every role and name, for the listing. Where a grid was told to revoke certificates,
-``revoked/NAME`` has the second from which on, or from earlier, they are valid.
+An authority is a folder with ``ca.pem``, its key ``ca.key`` (mode 0600), and ``issued/``, which
+holds the newest certificate for each role and name. After a revocation, ``revoked/NAME`` holds a
+Unix time: certificates of NAME whose validity starts at or before that time are revoked.
 
-Certificate and key of a node or user live in one file, so that one rename replaces both and a
-reader never sees the one without the other.
+The certificate and key of a node or user share one file, so that one rename replaces both and a
+reader never sees a mismatched pair.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ __all__ = ["Authority", "Certificate", "Issued", "State", "identity_of"]
 CA_DAYS = 3650
 CERTIFICATE_DAYS = 365
 SOON_DAYS = 30
-"""A certificate with less than this to run is listed as one that expires soon."""
+"""A certificate with fewer days left than this is listed as expiring soon."""
 
 
 class State(str, Enum):
-    """How a certificate stands towards its last day."""
+    """The validity state of a certificate."""
 
     VALID = "valid"
     EXPIRES_SOON = "expires soon"
@@ -63,22 +63,22 @@ class State(str, Enum):
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """A certificate and its private key, both PEM."""
+    """A certificate and its private key, both in PEM format."""
 
     pem: bytes
     key_pem: bytes
 
     def write(self, file: Path) -> None:
-        """Put both into `file` (0600), in one atomic and durable step.
+        """Write the certificate and key to `file` (mode 0600), atomically and durably.
 
-        :raises DiskFailed: where that cannot be done; what was there before still is.
+        :raises DiskFailed: if the write fails. Any previous file is left intact.
         """
-        write_whole(file, self.pem + self.key_pem, mode=0o600)
+        write_atomically(file, self.pem + self.key_pem, mode=0o600)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Issued:
-    """A line of the authority's record."""
+    """One entry in the list of issued certificates."""
 
     role: Role
     name: str
@@ -88,9 +88,9 @@ class Issued:
 
 
 class Authority:
-    """The authority of one grid, kept in `folder`. Its methods block.
+    """The certificate authority of one grid, stored in `folder`. Its methods block.
 
-    :param wall_seconds: now, in seconds since 1970: certificates speak of calendar days.
+    :param wall_seconds: returns the current Unix time.
     """
 
     def __init__(
@@ -108,7 +108,7 @@ class Authority:
 
     @property
     def certificate_file(self) -> Path:
-        """What every node and user needs, to know the grid's certificates by."""
+        """The CA certificate, which every node and user needs to verify its peers."""
         return self.folder / "ca.pem"
 
     @classmethod
@@ -119,23 +119,25 @@ class Authority:
         days: int = CA_DAYS,
         wall_seconds: Callable[[], float] = time.time,
     ) -> Authority:
-        """A new authority for the grid `grid_id`.
+        """Create a certificate authority for the grid `grid_id`.
 
-        :raises AlreadyExists: where the folder holds an authority, or the key of one.
-        :raises InvalidRequest: where `grid_id` is not 1 to 64 of a-z, 0-9 and ``-``.
+        :raises AlreadyExists: if the folder already has a CA certificate or key.
+        :raises InvalidRequest: if `grid_id` is not 1 to 64 characters from a-z, 0-9 and ``-``.
         """
         for taken in (folder / "ca.pem", folder / "ca.key"):
             if taken.exists():
-                raise AlreadyExists("there is an authority already", str(taken))
+                raise AlreadyExists("a certificate authority already exists", str(taken))
         certificate, key = make_authority(grid_id, now=_date(wall_seconds()), days=days)
-        write_whole(folder / "ca.key", key_to_pem(key), mode=0o600)
-        write_whole(folder / "ca.pem", to_pem(certificate), mode=0o644)
+        write_atomically(folder / "ca.key", key_to_pem(key), mode=0o600)
+        write_atomically(folder / "ca.pem", to_pem(certificate), mode=0o644)
         return cls(folder, certificate, key, wall_seconds)
 
     @classmethod
     def load(cls, folder: Path, wall_seconds: Callable[[], float] = time.time) -> Authority:
-        """:raises NoSuchPath: where `folder` holds no authority.
-        :raises NotPermitted: where it cannot be used.
+        """Load the certificate authority in `folder`.
+
+        :raises NoSuchPath: if the folder has no authority.
+        :raises NotPermitted: if the authority is unreadable or damaged.
         """
         try:
             certificate = x509.load_pem_x509_certificate(
@@ -144,29 +146,34 @@ class Authority:
             key = serialization.load_pem_private_key((folder / "ca.key").read_bytes(), None)
         except FileNotFoundError as error:
             raise NoSuchPath(
-                "no authority is here",
+                "no certificate authority found",
                 str(error.filename),
-                advice="make one with: filegrid ca init --home DIR",
+                advice="create one with: filegrid ca init --home DIR",
             ) from None
         except OSError as error:
             raise NotPermitted(f"cannot be read: {error.strerror}", str(error.filename)) from None
         except (TypeError, ValueError) as error:
-            raise NotPermitted(f"the authority is damaged: {error}", str(folder)) from None
+            raise NotPermitted(
+                f"the certificate authority is damaged: {error}", str(folder)
+            ) from None
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise NotPermitted("not the key of a grid's authority", str(folder / "ca.key"))
+            raise NotPermitted(
+                "the file is not the key of a FileGrid certificate authority",
+                str(folder / "ca.key"),
+            )
         if key.public_key() != certificate.public_key():
-            raise NotPermitted("ca.key and ca.pem do not belong together", str(folder))
+            raise NotPermitted("ca.key does not match ca.pem", str(folder))
         return cls(folder, certificate, key, wall_seconds)
 
     def issue(
         self, role: Role, name: str, *, days: int = CERTIFICATE_DAYS, hosts: Iterable[str] = ()
     ) -> Certificate:
-        """A new key and its certificate, which ends with the authority's own at the latest.
+        """Generate a key and issue its certificate, which expires no later than the authority.
 
-        :param name: 1 to 64 of A-Z, a-z, 0-9, ``.``, ``_`` and ``-``.
-        :param hosts: host names and addresses to name as well; FileGrid itself looks at none.
-        :raises InvalidRequest: for another name, or `days` below one.
-        :raises NotPermitted: where the authority has expired.
+        :param name: 1 to 64 characters from A-Z, a-z, 0-9, ``.``, ``_`` and ``-``.
+        :param hosts: host names and addresses to include. FileGrid itself does not check them.
+        :raises InvalidRequest: if the name is invalid or `days` is less than 1.
+        :raises NotPermitted: if the authority has expired.
         """
         key = ec.generate_private_key(ec.SECP256R1())
         certificate = self.certify(role, name, key.public_key(), days=days, hosts=hosts)
@@ -181,14 +188,14 @@ class Authority:
         days: int = CERTIFICATE_DAYS,
         hosts: Iterable[str] = (),
     ) -> x509.Certificate:
-        """As :meth:`issue`, for a key whose private half is elsewhere."""
-        # After those that were revoked, also where this clock is behind the grid's.
+        """Issue a certificate for an existing public key. See :meth:`issue` for the parameters."""
+        # Start after any revoked certificate of this name, even if this clock is behind the grid's.
         after_those = self._revoked_until(name) + 1 + VALID_BEFORE_SECONDS
         now = _date(max(self._wall_seconds(), after_those))
         last = self.certificate.not_valid_after_utc
         if now >= last:
             raise NotPermitted(
-                f"the authority expired on {last:%Y-%m-%d}", str(self.certificate_file)
+                f"the certificate authority expired on {last:%Y-%m-%d}", str(self.certificate_file)
             )
         certificate = certify(
             self.certificate,
@@ -199,46 +206,46 @@ class Authority:
             last=after(now, days),
             hosts=hosts,
         )
-        write_whole(self._record(role, name), to_pem(certificate), mode=0o644)
+        write_atomically(self._record(role, name), to_pem(certificate), mode=0o644)
         return certificate
 
     def renew(self, file: Path, *, days: int = CERTIFICATE_DAYS) -> Identity:
-        """Replace the certificate and the key in `file` by new ones for the same holder.
+        """Replace the certificate and key in `file` with new ones for the same holder.
 
-        :raises NotPermitted: where `file` holds no certificate of this authority.
+        :raises NotPermitted: if `file` has no certificate from this authority.
         """
         old, *delegates = _read(file)
         if not is_chain([old, *delegates], self.certificate):
             raise NotPermitted(
-                f"not a certificate of the authority in {self.certificate_file}", str(file)
+                f"the certificate was not issued by the authority in {self.certificate_file}",
+                str(file),
             )
         identity = identity_of(old)
         self.issue(identity.role, identity.name, days=days, hosts=hosts_of(old)).write(file)
         return identity
 
     def is_in(self, file: Path) -> bool:
-        """Whether `file`, by which somebody knows a grid, is of this authority."""
+        """Return whether the CA certificate in `file` has this authority's key."""
         return _read(file)[0].public_key() == self.certificate.public_key()
 
     def delegate(self) -> Delegate:
-        """Who may sign in the place of this authority, as long as it lasts."""
+        """Create an intermediate CA that expires together with this authority."""
         return Delegate.make(self.certificate, self._key, _date(self._wall_seconds()))
 
     def newest(self, name: str) -> int | None:
-        """From when the newest certificate of this name is valid, in seconds since 1970; None where
-        none was issued here."""
+        """Return the Unix time from which a name's newest certificate is valid, or None."""
         files = [self._record(role, name) for role in Role]
         return max((_valid_from(file) for file in files if file.exists()), default=None)
 
     def note_revoked(self, name: str, until: int) -> None:
-        """The grid refuses what is valid from this second on, or from earlier.
+        """Record that a name's certificates with a start time up to `until` are revoked.
 
-        What is issued next is valid from later.
+        Certificates issued afterwards get a later start time.
         """
-        write_whole(self.folder / "revoked" / name, b"%d\n" % until, mode=0o644)
+        write_atomically(self.folder / "revoked" / name, b"%d\n" % until, mode=0o644)
 
     def has_revoked(self, file: Path) -> bool:
-        """Whether the grid refuses the certificate in `file`, as far as it was noted here."""
+        """Return whether this authority has recorded the certificate in `file` as revoked."""
         return self._is_revoked(identity_of(_read(file)[0]))
 
     def _is_revoked(self, identity: Identity) -> bool:
@@ -247,14 +254,14 @@ class Authority:
     def _revoked_until(self, name: str) -> int:
         try:
             return int((self.folder / "revoked" / name).read_text())
-        except (OSError, ValueError):  # as nearly always: there is none
+        except (OSError, ValueError):  # usually, nothing has been revoked
             return 0
 
     def _record(self, role: Role, name: str) -> Path:
         return self.folder / "issued" / f"{role.value}-{name}.pem"
 
     def listing(self) -> list[Issued]:
-        """The newest certificate of every role and name, in that order."""
+        """Return the newest certificate for each role and name, sorted by role and then name."""
         return [
             self._line(_read(file)[0]) for file in sorted((self.folder / "issued").glob("*.pem"))
         ]
@@ -286,7 +293,7 @@ def _date(seconds: float) -> datetime:
 
 
 def _read(file: Path) -> list[x509.Certificate]:
-    """One at least."""
+    """Return the certificates in `file`, of which there is at least one."""
     try:
         return x509.load_pem_x509_certificates(strip_bom(file.read_bytes(), file))
     except FileNotFoundError:
@@ -296,11 +303,11 @@ def _read(file: Path) -> list[x509.Certificate]:
     except InvalidRequest:
         raise
     except ValueError:
-        raise NotPermitted("holds no certificate", str(file)) from None
+        raise NotPermitted("the file contains no certificate", str(file)) from None
 
 
-def write_whole(file: Path, contents: bytes, *, mode: int) -> None:
-    """Make or replace `file` so that a reader sees the old contents or the new, never less."""
+def write_atomically(file: Path, contents: bytes, *, mode: int) -> None:
+    """Create or replace `file` atomically and durably."""
     temporary = file.with_name(f".{file.name}.{os.getpid()}")
     try:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -320,14 +327,13 @@ def write_whole(file: Path, contents: bytes, *, mode: int) -> None:
 
 
 def _keep_readers(file: Path, descriptor: int) -> None:
-    """Renewed, a file must stay readable for the service that it belongs to, or whose group may
-    read it."""
+    """Preserve the owner and group access of a replaced file, so that its service can read it."""
     if not file.exists():
         return
     before = file.stat()
-    if before.st_uid not in (os.geteuid(), 0):  # root reads it in any case
+    if before.st_uid not in (os.geteuid(), 0):  # root can read it anyway
         os.fchown(descriptor, before.st_uid, before.st_gid)
     if before.st_mode & stat.S_IRGRP:
-        with suppress(PermissionError):  # it is a group of others
+        with suppress(PermissionError):  # this user is not in that group
             os.fchown(descriptor, -1, before.st_gid)
             os.fchmod(descriptor, stat.S_IMODE(os.fstat(descriptor).st_mode) | stat.S_IRGRP)

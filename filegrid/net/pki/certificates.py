@@ -1,7 +1,7 @@
-"""The grid's certificates: P-256 keys, ECDSA, and the holder's identity in a URI.
+"""Build and inspect the grid's X.509 certificates, which use ECDSA with P-256 keys.
 
-A certificate says who its holder is in a URI among its alternative names:
-``filegrid://GRID_ID/ROLE/NAME``. Pure functions: the time is passed in.
+A certificate identifies its holder by a URI among its subject alternative names:
+``filegrid://GRID_ID/ROLE/NAME``. These functions do no I/O, and take the time as a parameter.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ Key = ec.EllipticCurvePrivateKey
 PublicKey = ec.EllipticCurvePublicKey
 
 SKEW = timedelta(days=1)
-"""Certificates begin this much before they were made: a machine's clock may be behind."""
+"""Certificates are backdated by this much, in case a machine's clock is behind."""
 
 _BAD_X509 = (
     ValueError,
@@ -35,38 +35,38 @@ _BAD_X509 = (
 
 
 def identity_of(certificate: x509.Certificate) -> Identity:
-    """Who the certificate says that its holder is.
+    """Return the identity of a certificate's holder.
 
-    :raises NotPermitted: where it names no role in a grid, or more than one.
+    :raises NotPermitted: if the certificate does not name exactly one role in a grid.
     """
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
     except _BAD_X509:
-        raise NotPermitted("the certificate names no role in a grid") from None
+        raise NotPermitted("the certificate does not name a role in a grid") from None
     uris = names.value.get_values_for_type(x509.UniformResourceIdentifier)
     return Identity.named_by(uris, int(certificate.not_valid_before_utc.timestamp()))
 
 
 def hosts_of(certificate: x509.Certificate) -> list[str]:
-    """The host names and addresses that a certificate of ours names beside the identity."""
+    """Return the host names and IP addresses in a FileGrid certificate."""
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     addresses = names.get_values_for_type(x509.IPAddress)
     return [*names.get_values_for_type(x509.DNSName), *map(str, addresses)]
 
 
 def grid_of(authority: x509.Certificate) -> str:
-    """The id of the grid whose authority this is.
+    """Return the grid id in a CA certificate.
 
-    :raises NotPermitted: where it is no grid's authority.
+    :raises NotPermitted: if it is not the certificate of a grid's authority.
     """
     found = authority.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     if len(found) != 1 or not GRID_ID.fullmatch(str(found[0].value)):
-        raise NotPermitted("not the certificate of a grid's authority")
+        raise NotPermitted("the certificate does not belong to a FileGrid certificate authority")
     return str(found[0].value)
 
 
 def signed_by(certificate: x509.Certificate, authority: x509.Certificate) -> bool:
-    """Whether `authority` itself signed `certificate`."""
+    """Return whether `authority` signed `certificate` directly."""
     try:
         certificate.verify_directly_issued_by(authority)
     except (InvalidSignature, TypeError, ValueError):
@@ -75,7 +75,7 @@ def signed_by(certificate: x509.Certificate, authority: x509.Certificate) -> boo
 
 
 def is_chain(certificates: Sequence[x509.Certificate], authority: x509.Certificate) -> bool:
-    """Whether `authority` signed the first itself, or by the second, to which it delegated that."""
+    """Return whether `authority` signed the first certificate, directly or via one intermediate."""
     certificate, *delegates = certificates
     if not delegates:
         return signed_by(certificate, authority)
@@ -96,7 +96,7 @@ def _may_sign(certificate: x509.Certificate) -> bool:
 
 
 def authority_name(grid_id: str) -> x509.Name:
-    """What the certificates of a grid's authority are called; also those that it delegates to."""
+    """Return the subject name of a grid's authority, which its intermediate CAs share."""
     return x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, grid_id),
@@ -106,12 +106,14 @@ def authority_name(grid_id: str) -> x509.Name:
 
 
 def make_authority(grid_id: str, *, now: datetime, days: int) -> tuple[x509.Certificate, Key]:
-    """A self-signed authority for the grid `grid_id`.
+    """Create a self-signed CA certificate and key for the grid `grid_id`.
 
-    :raises InvalidRequest: where `grid_id` is not 1 to 64 of a-z, 0-9 and ``-``.
+    :raises InvalidRequest: if `grid_id` is not 1 to 64 characters from a-z, 0-9 and ``-``.
     """
     if not GRID_ID.fullmatch(grid_id):
-        raise InvalidRequest("a grid id is 1 to 64 of a-z, 0-9 and -", repr(grid_id))
+        raise InvalidRequest(
+            "a grid id must be 1 to 64 characters from a-z, 0-9 and -", repr(grid_id)
+        )
     key = ec.generate_private_key(ec.SECP256R1())
     public, last = key.public_key(), after(now, days)
     builder = authority_builder(grid_id, public, public, first=now - SKEW, last=last, below=1)
@@ -127,11 +129,12 @@ def authority_builder(
     last: datetime,
     below: int = 0,
 ) -> x509.CertificateBuilder:
-    """Of a certificate that signs others, all but its signature.
+    """Return a builder for an unsigned CA certificate.
 
-    :param issuer: whose key signs it: its own, or the authority's that delegates to it.
-    :param below: how many others that sign may come below it. One that the authority delegates to
-        does not count, but programs in Go count it all the same.
+    :param issuer: the signer's public key: the certificate's own, or the root's for an
+        intermediate.
+    :param below: the path length constraint. A self-issued intermediate does not count towards it,
+        but Go's verifier counts it anyway.
     """
     name = authority_name(grid_id)
     builder = _builder(name, public, name, issuer, first=first, last=last)
@@ -150,10 +153,10 @@ def certify(
     last: datetime,
     hosts: Iterable[str] = (),
 ) -> x509.Certificate:
-    """The certificate for a key, which ends with the authority's own at the latest.
+    """Sign a certificate for a public key. It expires no later than the authority.
 
-    :raises InvalidRequest: for a name that is not 1 to 64 of A-Z, a-z, 0-9, ``.``, ``_`` and
-        ``-``, or for a malformed host.
+    :raises InvalidRequest: if a host is malformed, or if the name is not 1 to 64 characters from
+        A-Z, a-z, 0-9, ``.``, ``_`` and ``-``.
     """
     last = min(last, authority.not_valid_after_utc)
     issuer = authority_key.public_key()
@@ -170,10 +173,12 @@ def holder_builder(
     last: datetime,
     hosts: Iterable[str] = (),
 ) -> x509.CertificateBuilder:
-    """Of a node's or user's certificate, all but its signature."""
+    """Return a builder for the unsigned certificate of a node or user."""
     name = identity.name
     if not is_node_name(name):
-        raise InvalidRequest("a name is 1 to 64 of A-Z, a-z, 0-9, ., _ and -", repr(name))
+        raise InvalidRequest(
+            "a name must be 1 to 64 characters from A-Z, a-z, 0-9, ., _ and -", repr(name)
+        )
     uri = f"filegrid://{identity.grid_id}/{identity.role.value}/{name}"
     names = [x509.UniformResourceIdentifier(uri), *map(_host, hosts)]
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
@@ -189,23 +194,26 @@ def holder_builder(
 
 
 def key_id(public: PublicKey) -> bytes:
-    """16 bytes that no other key has; they are also the serial number of its certificates."""
+    """Return a key's unique 16-byte id, which is also the serial number of its certificates."""
     return sha256(to_point(public)).digest()[:16]
 
 
 def to_point(public: PublicKey) -> bytes:
-    """The public key in 33 bytes."""
+    """Encode a public key as a compressed point of 33 bytes."""
     return public.public_bytes(
         serialization.Encoding.X962, serialization.PublicFormat.CompressedPoint
     )
 
 
 def from_point(point: bytes) -> PublicKey:
-    """:raises InvalidRequest: where it is no public key."""
+    """Decode a public key from an encoded point.
+
+    :raises InvalidRequest: if `point` is not a P-256 public key.
+    """
     try:
         return ec.EllipticCurvePublicKey.from_encoded_point(ec.SECP256R1(), point)
     except ValueError:
-        raise InvalidRequest("not a public key of P-256", point.hex()[:80]) from None
+        raise InvalidRequest("not a valid P-256 public key", point.hex()[:80]) from None
 
 
 def to_pem(certificate: x509.Certificate) -> bytes:
@@ -213,7 +221,7 @@ def to_pem(certificate: x509.Certificate) -> bytes:
 
 
 def key_to_pem(key: Key) -> bytes:
-    """Unencrypted: nodes start with nobody there to type a passphrase."""
+    """Encode a private key as PEM. It is not encrypted, because nodes start unattended."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,
@@ -222,13 +230,16 @@ def key_to_pem(key: Key) -> bytes:
 
 
 def after(now: datetime, days: int) -> datetime:
-    """:raises InvalidRequest: for `days` below one, or too many."""
+    """Return the time `days` days after `now`.
+
+    :raises InvalidRequest: if `days` is less than 1 or too large.
+    """
     try:
         if days < 1:
             raise OverflowError
         return now + timedelta(days=days)
     except OverflowError:
-        raise InvalidRequest("a certificate cannot be good for this long", f"{days} days") from None
+        raise InvalidRequest("the certificate lifetime is out of range", f"{days} days") from None
 
 
 def _builder(
@@ -277,4 +288,6 @@ def _host(host: str) -> x509.GeneralName:
     try:
         return x509.DNSName(host)
     except ValueError:
-        raise InvalidRequest("a host is a name in ASCII or an address", repr(host)) from None
+        raise InvalidRequest(
+            "a host must be an ASCII host name or an IP address", repr(host)
+        ) from None

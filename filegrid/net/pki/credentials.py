@@ -1,4 +1,4 @@
-"""Who we are, and by which authority we know the others: the files behind every TLS context."""
+"""This process's certificate, key and trusted CA, and the TLS context built from them."""
 
 from __future__ import annotations
 
@@ -21,16 +21,16 @@ from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.model import Identity
 from filegrid.net.pki.certificates import Key, grid_of, hosts_of, identity_of, is_chain
 
-LOOK_SECONDS = 1.0
-"""Files are looked at for changes once in this time at most, however many connections are made."""
+RELOAD_CHECK_SECONDS = 1.0
+"""The minimum interval between checks for changed files, however many connections are made."""
 
 CIPHERS = b"TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-"""All three are beyond breaking; the first costs the least."""
+"""The TLS 1.3 cipher suites. All three are secure, and the first is the fastest."""
 
 VERIFY_BOTH = SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT
 
 _PARTIAL_WRITE = 1
-"""SSL_MODE_ENABLE_PARTIAL_WRITE, see SSL_CTX_set_mode(3): each SSL_write ends after one record."""
+"""SSL_MODE_ENABLE_PARTIAL_WRITE (see SSL_CTX_set_mode(3)): SSL_write returns after one record."""
 
 _Stamp = tuple[int, int, int] | None
 
@@ -41,18 +41,18 @@ class _Loaded:
     chain: tuple[x509.Certificate, ...]
     expires_at: datetime
     context: SSL.Context
-    sessions: dict[str, SSL.Session] = field(default_factory=dict)  # the last with each server
+    sessions: dict[str, SSL.Session] = field(default_factory=dict)  # the latest for each server
 
 
 class Credentials:
-    """Our certificate, its key, and the authority of the grid; read again when renewed.
+    """This process's certificate and key and the grid's CA certificate, reloaded when they change.
 
-    :param certificate_file: our certificate and its key, PEM, in one file.
-    :param authority_file: the certificate of the grid's authority, PEM.
-    :param wall_seconds: now, in seconds since 1970: certificates speak of calendar days.
-    :raises filegrid.errors.NoSuchPath: where a file is missing.
-    :raises filegrid.errors.NotPermitted: where one is damaged or expired, the certificate is not of
-        this authority, or the key is not the certificate's.
+    :param certificate_file: a PEM file with the certificate and its key.
+    :param authority_file: a PEM file with the CA certificate.
+    :param wall_seconds: returns the current Unix time.
+    :raises filegrid.errors.NoSuchPath: if a file is missing.
+    :raises filegrid.errors.NotPermitted: if a file is damaged or expired, the certificate is from
+        another authority, or the key does not match the certificate.
     """
 
     _log = Logger()
@@ -66,8 +66,8 @@ class Credentials:
         self.certificate_file = Path(certificate_file)
         self.authority_file = Path(authority_file)
         self._wall_seconds = wall_seconds
-        self._look_at = float("-inf")
-        self._stamps = self._look()
+        self._check_at = float("-inf")
+        self._stamps = self._file_stamps()
         self._loaded = self._load()
 
     @property
@@ -76,30 +76,30 @@ class Credentials:
 
     @property
     def hosts(self) -> list[str]:
-        """The host names and addresses in our certificate."""
+        """The host names and IP addresses in the certificate."""
         return hosts_of(self._loaded.chain[0])
 
     @property
     def expires_at(self) -> datetime:
-        """When our certificate ends, in UTC."""
+        """The certificate's expiry time, in UTC."""
         return self._loaded.expires_at
 
     def context(self, now: float) -> SSL.Context:
-        """TLS 1.3 with our certificate, for peers with a certificate of our authority only.
+        """Return a TLS 1.3 context that accepts only peers certified by the grid's authority.
 
-        Renewed files are taken up here; while they cannot be used, the old ones stay, and the
-        log says why.
+        Changed files are reloaded. If they are unusable, the error is logged and the old
+        credentials stay in use.
 
-        :param now: the runtime clock's seconds.
+        :param now: the time on the runtime's clock.
         """
         self._renew(now)
         return self._loaded.context
 
     def connection(self, now: float, server: str) -> SSL.Connection:
-        """One end of a connection that is to be; it goes on with the last session, where it can.
+        """Create a TLS connection object that resumes the last session with `server`, if possible.
 
-        :param now: the runtime clock's seconds.
-        :param server: whom we call; empty where we are called.
+        :param now: the time on the runtime's clock.
+        :param server: the server being dialled, or an empty string for an incoming connection.
         """
         connection = SSL.Connection(self.context(now))
         session = self._loaded.sessions.get(server)
@@ -108,43 +108,42 @@ class Credentials:
         return connection
 
     def keep_session(self, server: str, connection: SSL.Connection) -> None:
-        """Let the next connection to this server go on with the session of this one, which is over.
+        """Save a finished connection's TLS session for the next connection to `server`.
 
-        Sessions end with the files that they rest on.
+        Saved sessions are dropped when the credentials are reloaded.
         """
         session = connection.get_session()
         if session is not None and connection.get_context() is self._loaded.context:
             self._loaded.sessions[server] = session
 
     def end_session(self, server: str) -> None:
-        """Let the next connection to this server begin anew."""
+        """Drop the saved TLS session, so that the next connection does a full handshake."""
         self._loaded.sessions.pop(server, None)
 
     def has_expired(self, certificate: x509.Certificate) -> bool:
-        """Whether a certificate that was good once is so no more."""
+        """Return whether a certificate has expired."""
         return self._today() >= certificate.not_valid_after_utc
 
     def chain(self, now: float) -> tuple[x509.Certificate, ...]:
-        """Our certificate, and behind it whose it was signed with, where not the authority's;
-        renewed files are taken up.
+        """Return the certificate followed by any intermediate CA, reloading changed files.
 
-        :param now: the runtime clock's seconds.
+        :param now: the time on the runtime's clock.
         """
         self._renew(now)
         return self._loaded.chain
 
     def expires_ms(self, now: float) -> int:
-        """When our certificate ends, in milliseconds since 1970; renewed files are taken up.
+        """Return the certificate's expiry in Unix milliseconds, reloading changed files.
 
-        :param now: the runtime clock's seconds.
+        :param now: the time on the runtime's clock.
         """
         self._renew(now)
         return round(self.expires_at.timestamp() * 1000)
 
     def _renew(self, now: float) -> None:
-        if now >= self._look_at:
-            self._look_at = now + LOOK_SECONDS
-            stamps = self._look()
+        if now >= self._check_at:
+            self._check_at = now + RELOAD_CHECK_SECONDS
+            stamps = self._file_stamps()
             if stamps != self._stamps:
                 self._stamps = stamps
                 self._reload()
@@ -154,39 +153,47 @@ class Credentials:
             loaded = self._load()
             if loaded.identity != self.identity:
                 raise NotPermitted(
-                    f"is for {loaded.identity}, and this is {self.identity}",
+                    f"the new certificate is for {loaded.identity}, but this process is "
+                    f"{self.identity}",
                     str(self.certificate_file),
                 )
         except GridError as error:
-            self._log.error("renewed certificate not taken up: {reason}", reason=str(error))
+            self._log.error("could not load the renewed certificate: {reason}", reason=str(error))
         else:
             self._loaded = loaded
             self._log.info(
-                "renewed certificate taken up, good until {expires}", expires=loaded.expires_at
+                "loaded the renewed certificate, which is valid until {expires}",
+                expires=loaded.expires_at,
             )
 
-    def _look(self) -> tuple[_Stamp, _Stamp]:
+    def _file_stamps(self) -> tuple[_Stamp, _Stamp]:
         return _stamp(self.certificate_file), _stamp(self.authority_file)
 
     def _load(self) -> _Loaded:
         pem = _read(
             self.certificate_file,
-            "copy it along with its configuration, or issue one with: filegrid ca issue",
+            "copy the certificate along with its configuration file, or issue one with: "
+            "filegrid ca issue",
         )
         chain = _certificates(pem, self.certificate_file)
         certificate = chain[0]
         (authority, *_) = _certificates(
-            _read(self.authority_file, "copy ca.pem from the machine that holds the authority"),
+            _read(
+                self.authority_file,
+                "copy ca.pem from the machine that holds the certificate authority",
+            ),
             self.authority_file,
         )
         key = self._key(pem, certificate)
         if not is_chain(chain, authority):
             raise NotPermitted(
-                f"is not a certificate of the authority in {self.authority_file}",
+                f"the certificate was not issued by the authority in {self.authority_file}",
                 str(self.certificate_file),
-                advice="take both files from the same grid",
+                advice="use a certificate and a ca.pem from the same grid",
             )
-        self._refuse_expired(authority, self.authority_file, "make the grid a new authority")
+        self._refuse_expired(
+            authority, self.authority_file, "create a new certificate authority for the grid"
+        )
         for one in chain:
             self._refuse_expired(
                 one,
@@ -195,7 +202,9 @@ class Credentials:
             )
         identity = identity_of(certificate)
         if identity.grid_id != grid_of(authority):
-            raise NotPermitted("is of another grid", str(self.certificate_file))
+            raise NotPermitted(
+                "the certificate belongs to a different grid", str(self.certificate_file)
+            )
         return _Loaded(
             identity=identity,
             chain=tuple(chain),
@@ -217,17 +226,17 @@ class Credentials:
             key = load_pem_private_key(pem, None)
         except (TypeError, ValueError):
             raise NotPermitted(
-                "holds no private key that can be read",
+                "the file contains no readable private key",
                 str(self.certificate_file),
-                advice="it has the certificate and its unencrypted key in one file",
+                advice="the file must contain both the certificate and its unencrypted key",
             ) from None
         if not isinstance(key, ec.EllipticCurvePrivateKey) or (
             key.public_key() != certificate.public_key()
         ):
             raise NotPermitted(
-                "its key does not belong to its certificate",
+                "the private key does not match the certificate",
                 str(self.certificate_file),
-                advice="put back the file as it was issued, or renew it",
+                advice="restore the file as it was issued, or renew the certificate",
             )
         return key
 
@@ -238,11 +247,13 @@ class Credentials:
         now = self._today()
         if now >= certificate.not_valid_after_utc:
             when = f"{certificate.not_valid_after_utc:%Y-%m-%d %H:%M} UTC"
-            raise NotPermitted(f"expired on {when}", str(file), advice=advice)
+            raise NotPermitted(f"the certificate expired on {when}", str(file), advice=advice)
         if now < certificate.not_valid_before_utc:
             when = f"{certificate.not_valid_before_utc:%Y-%m-%d %H:%M} UTC"
             raise NotPermitted(
-                f"is good only from {when} on", str(file), advice="set this machine's clock"
+                f"the certificate is not valid until {when}",
+                str(file),
+                advice="correct this machine's clock",
             )
 
 
@@ -252,27 +263,28 @@ def make_context(
     authority: x509.Certificate,
     delegates: Sequence[x509.Certificate] = (),
 ) -> SSL.Context:
-    """For either side: TLS 1.3 alone, `authority` alone, and never a peer without certificate.
+    """Build a mutual TLS 1.3 context, for client or server, that trusts only `authority`.
 
-    Delegates of the authority, where one signed the certificate, are shown with it: peers know the
-    authority alone.
+    Any intermediate CA that signed the certificate is sent with it, because peers know only the
+    root.
 
-    Sessions are resumed: that saves both ends their signatures, half of what a handshake costs. As
-    OpenSSL then judges no certificate, the dates are left to
-    :mod:`filegrid.net.transport.handshake`.
+    Sessions are resumed, which saves both ends their signatures, half the cost of a handshake.
+    OpenSSL does not verify certificates on resumption, so :mod:`filegrid.net.transport.handshake`
+    checks their expiry.
     """
     context = SSL.Context(SSL.TLS_METHOD)
     context.set_min_proto_version(SSL.TLS1_3_VERSION)
     context.set_tls13_ciphersuites(CIPHERS)
     context.clear_mode(_PARTIAL_WRITE)
-    context.set_session_cache_mode(SSL.SESS_CACHE_OFF)  # the client keeps all there is to keep
-    context.set_session_id(b"filegrid")  # asked for where peers are verified
+    # session tickets keep all state on the client
+    context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+    context.set_session_id(b"filegrid")  # required for resumption when peers are verified
     context.use_certificate(certificate)
     context.use_privatekey(key)
     for one in delegates:
         context.add_extra_chain_cert(X509.from_cryptography(one))
     store = context.get_cert_store()
-    assert store is not None  # OpenSSL makes one with every context
+    assert store is not None  # OpenSSL creates one with every context
     store.add_cert(X509.from_cryptography(authority))
     context.set_verify(VERIFY_BOTH)
     return context
@@ -296,8 +308,8 @@ def _read(file: Path, advice: str) -> bytes:
 
 
 def _certificates(pem: bytes, file: Path) -> list[x509.Certificate]:
-    """One at least."""
+    """Return the certificates in `pem`, of which there is at least one."""
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError:
-        raise NotPermitted("holds no certificate", str(file)) from None
+        raise NotPermitted("the file contains no certificate", str(file)) from None

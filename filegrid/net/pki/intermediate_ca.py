@@ -1,9 +1,9 @@
-"""The authority that the grid's own delegates to the heads, so that they can let machines join.
+"""The intermediate CA with which the heads sign certificates for joining machines.
 
-Its certificate has the name of the authority and another key, as when an authority changes its own.
-Such a "self-issued" one does not count for the length of a path (RFC 5280, 4.2.1.9), and so peers
-of every release accept what it signed, though the authority may have no others below it. Whoever is
-certified shows both certificates in the handshake. docs/decisions/0007 has more on it.
+Its certificate has the same name as the root CA but a different key, as in a key rollover. Such a
+self-issued certificate does not count towards the path length (RFC 5280, 4.2.1.9), so peers of
+every release accept what it signs even if the root allows no intermediates. A holder presents both
+certificates in the handshake. See docs/decisions/0007.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from filegrid.protocol.wire import joining_pb2 as wire
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delegate:
-    """Who signs in the place of `authority`."""
+    """An intermediate CA that signs on behalf of the root `authority`."""
 
     authority: x509.Certificate
     certificate: x509.Certificate
@@ -47,7 +47,7 @@ class Delegate:
 
     @classmethod
     def make(cls, authority: x509.Certificate, authority_key: Key, now: datetime) -> Delegate:
-        """A new one, which ends with the authority."""
+        """Create an intermediate CA that expires together with the root."""
         key = ec.generate_private_key(ec.SECP256R1())
         builder = authority_builder(
             grid_of(authority),
@@ -61,19 +61,24 @@ class Delegate:
 
     @classmethod
     def from_wire(cls, message: wire.Delegate) -> Delegate:
-        """:raises InvalidRequest: where the three do not belong together."""
+        """Decode an intermediate CA.
+
+        :raises InvalidRequest: if the root, the certificate and the key do not match.
+        """
         try:
             authority = x509.load_der_x509_certificate(message.authority)
             certificate = x509.load_der_x509_certificate(message.certificate)
             key = load_der_private_key(message.key, None)
         except (TypeError, ValueError) as error:
-            raise InvalidRequest(f"not a delegated authority: {error}") from None
+            raise InvalidRequest(f"cannot decode the intermediate CA: {error}") from None
         if (
             not isinstance(key, ec.EllipticCurvePrivateKey)
             or key.public_key() != certificate.public_key()
             or not is_chain([certificate], authority)
         ):
-            raise InvalidRequest("the delegated authority is of another one, or not its key's")
+            raise InvalidRequest(
+                "the intermediate CA does not match its root certificate or its key"
+            )
         return cls(authority=authority, certificate=certificate, key=key)
 
     def to_wire(self) -> wire.Delegate:
@@ -92,14 +97,14 @@ class Delegate:
         last: datetime,
         hosts: Iterable[str] = (),
     ) -> list[x509.Certificate]:
-        """The certificate for a key, and this authority's own behind it."""
+        """Sign a certificate for a key. Return it followed by this CA's own certificate."""
         made = certify(
             self.certificate, self.key, identity, public, now=now, last=last, hosts=hosts
         )
         return [made, self.certificate]
 
     def invite(self, public: PublicKey, last: datetime) -> x509.Certificate:
-        """The certificate of an invitation."""
+        """Sign the certificate of an invitation."""
         first = self.certificate.not_valid_before_utc
         builder = invited_builder(
             grid_of(self.authority), public, self.key.public_key(), first, last

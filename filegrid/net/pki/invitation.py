@@ -1,13 +1,14 @@
-"""Invitations: one line of text that lets a new machine ask the grid for its certificate.
+"""Invitations: one line of text that lets a new machine request a certificate from the grid.
 
-An invitation is a certificate of the role ``invited``, which opens one request, with its private
-key, the addresses of the heads, and what their certificates are known by. Its name is the id of
-its key, by which the log knows for whom it is. The private key of the new node is made on its own
-machine, and is another one.
+An invitation contains a certificate with the role ``invited``, which permits only one kind of
+request, its private key, the addresses of the heads, and the CA's public key. The certificate's
+name is its key id, under which the log records whom the invitation is for. The new node generates a
+separate private key on its own machine.
 
-Three certificates would make a text of 1,500 letters. So the text has a :class:`Token` with their
-keys, dates and signatures, and they are made again from that: DER has one spelling for everything.
-Letters and digits alone survive chat windows, and are selected by a double click.
+Three certificates would take 1,500 characters, so the text holds only a :class:`Token` with their
+keys, dates and signatures. The certificates are rebuilt from it, which works because DER is
+canonical. The text is alphanumeric so that it survives chat programs and can be selected with a
+double click.
 """
 
 from __future__ import annotations
@@ -37,14 +38,14 @@ from filegrid.net.pki.certificates import (
 )
 from filegrid.protocol.wire.joining_pb2 import Token
 
-LATER = timedelta(days=1)
-"""The certificate is good for so much longer than the invitation: who comes late is told so."""
+GRACE = timedelta(days=1)
+"""The certificate outlives the invitation by this much, so that a late user gets a clear error."""
 
 _PREFIX = "fg1"
-"""Another number begins another kind of text."""
+"""The prefix of an invitation. The digit is the format version."""
 
 _LETTERS = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
-"""Base 58: none of them looks like another."""
+"""The base 58 alphabet, which has no look-alike characters."""
 
 _CHECK_BYTES = 4
 _MAX_LETTERS = 4096
@@ -52,21 +53,21 @@ _MAX_LETTERS = 4096
 _ECDSA_WITH_SHA256 = bytes.fromhex("300a06082a8648ce3d040302")
 """AlgorithmIdentifier, RFC 5758."""
 
-_ANOTHER = "copy the whole line again, or ask for another invitation"
+_ADVICE = "copy the whole line again, or ask for a new invitation"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Invitation:
-    """What the machine needs that joins.
+    """The credentials and addresses that a new machine needs to join the grid.
 
-    :ivar role: of whoever joins; what counts is what the log says of it.
-    :ivar delegate: whose key signed the certificate.
-    :ivar authority: the public key of the grid's authority.
+    :ivar role: the role of the joining node or user. The log's record of it is authoritative.
+    :ivar delegate: the intermediate CA that signed the certificate.
+    :ivar authority: the public key of the grid's root CA.
     """
 
     role: Role
     certificate: x509.Certificate
-    key: Key = field(compare=False)  # it is the certificate's
+    key: Key = field(compare=False)  # implied by the certificate
     delegate: x509.Certificate
     authority: PublicKey
     heads: tuple[Address, ...]
@@ -77,18 +78,18 @@ class Invitation:
 
     @property
     def ends(self) -> datetime:
-        return self.certificate.not_valid_after_utc - LATER
+        return self.certificate.not_valid_after_utc - GRACE
 
     @property
     def certificate_pem(self) -> bytes:
-        """As files of certificates are: with its key and what signed it."""
+        """The contents of a certificate file: the certificate, its issuer and its key."""
         return to_pem(self.certificate) + to_pem(self.delegate) + key_to_pem(self.key)
 
     def authority_pem(self) -> bytes:
-        """A certificate to know the grid's by, until the authority's own has come.
+        """Return a stand-in CA certificate to use until the real one has been received.
 
-        It has the authority's name and key and is signed by nobody: of what is trusted anyway
-        nobody checks the signature.
+        It has the authority's name and public key but a meaningless signature, which works because
+        the signature of a trust anchor is never checked.
         """
         builder = authority_builder(
             self.grid_id,
@@ -100,7 +101,7 @@ class Invitation:
         return to_pem(builder.sign(ec.generate_private_key(ec.SECP256R1()), hashes.SHA256()))
 
     def to_text(self) -> str:
-        """One line to hand on."""
+        """Encode the invitation as one line of text."""
         delegate = self.delegate
         token = Token(
             role=self.role.value,
@@ -116,20 +117,23 @@ class Invitation:
             signature=self.certificate.signature,
         )
         text = _PREFIX + _encode(token.SerializeToString(deterministic=True))
-        assert Invitation.from_text(text) == self  # or nobody could join with it
+        assert Invitation.from_text(text) == self  # otherwise it would be unusable
         return text
 
     @classmethod
     def from_text(cls, text: str) -> Invitation:
-        """:raises InvalidRequest: where it is no invitation, or damaged."""
+        """Decode an invitation.
+
+        :raises InvalidRequest: if the text is not an invitation or is damaged.
+        """
         text = "".join(text.split())
         if not text.startswith(_PREFIX) or len(text) > _MAX_LETTERS:
-            raise InvalidRequest("is no invitation", text[:20] or "''", advice=_ANOTHER)
+            raise InvalidRequest("this is not an invitation", text[:20] or "''", advice=_ADVICE)
         try:
             token = Token.FromString(_decode(text.removeprefix(_PREFIX)))
             return cls._from_token(token)
         except (DecodeError, OverflowError, ValueError):
-            raise InvalidRequest("the invitation is damaged", advice=_ANOTHER) from None
+            raise InvalidRequest("the invitation is damaged", advice=_ADVICE) from None
 
     @classmethod
     def _from_token(cls, token: Token) -> Invitation:
@@ -161,16 +165,16 @@ def invited_builder(
     first: datetime,
     last: datetime,
 ) -> x509.CertificateBuilder:
-    """Of an invitation's certificate, all but its signature.
+    """Return a builder for the unsigned certificate of an invitation.
 
-    :param first: when the delegate's own begins.
+    :param first: the start of the intermediate CA's validity.
     """
     identity = Identity(grid_id, Role.INVITED, key_id(public).hex())
     return holder_builder(identity, public, signer, first=first, last=last)
 
 
 def _signed(builder: x509.CertificateBuilder, signature: bytes) -> x509.Certificate:
-    """The certificate to which this signature belongs, if it belongs to any."""
+    """Rebuild a certificate from its builder and an existing signature, without verifying it."""
     key = ec.generate_private_key(ec.SECP256R1())
     body = builder.sign(key, hashes.SHA256()).tbs_certificate_bytes
     return x509.load_der_x509_certificate(
@@ -179,7 +183,7 @@ def _signed(builder: x509.CertificateBuilder, signature: bytes) -> x509.Certific
 
 
 def _der(tag: int, content: bytes) -> bytes:
-    """A value in DER, X.690."""
+    """Encode a value in DER (X.690)."""
     length = len(content)
     if length < 0x80:
         return bytes([tag, length]) + content
@@ -188,7 +192,7 @@ def _der(tag: int, content: bytes) -> bytes:
 
 
 def _encode(data: bytes) -> str:
-    """With its check sum, in `_LETTERS`."""
+    """Encode data and its checksum in base 58."""
     number, letters = int.from_bytes(b"\1" + data + _check_sum(data), "big"), []
     while number:
         number, place = divmod(number, len(_LETTERS))
@@ -197,14 +201,17 @@ def _encode(data: bytes) -> str:
 
 
 def _decode(text: str) -> bytes:
-    """:raises ValueError: where it was not encoded so."""
+    """Decode base 58 text and verify its checksum.
+
+    :raises ValueError: if a character or the checksum is invalid.
+    """
     number = 0
     for letter in text:
         number = number * len(_LETTERS) + _LETTERS.index(letter)
     data = number.to_bytes((number.bit_length() + 7) // 8, "big")[1:]
     data, check_sum = data[:-_CHECK_BYTES], data[-_CHECK_BYTES:]
     if check_sum != _check_sum(data):
-        raise ValueError("another check sum")
+        raise ValueError("checksum mismatch")
     return data
 
 
@@ -214,7 +221,7 @@ def _check_sum(data: bytes) -> bytes:
 
 def _public(certificate: x509.Certificate) -> PublicKey:
     key = certificate.public_key()
-    assert isinstance(key, PublicKey)  # as all that this module makes
+    assert isinstance(key, PublicKey)  # true of all keys that this module creates
     return key
 
 

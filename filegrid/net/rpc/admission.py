@@ -1,4 +1,4 @@
-"""Who is let in: nobody who was revoked, and clients that only stay connected leave room."""
+"""Admission control: reject revoked peers, and keep clients from using up all descriptors."""
 
 from __future__ import annotations
 
@@ -11,22 +11,24 @@ from filegrid.net.rpc.link import Link
 from filegrid.runtime import Runtime
 from filegrid.storage.descriptors import check_room
 
-TOLD_SECONDS = 60.0
-"""Between two lines of the log about it: they come again and again."""
+LOG_INTERVAL_SECONDS = 60.0
+"""The minimum interval between log lines about rejections, because rejected peers keep retrying."""
 
 _log = Logger()
 
 
-class Door:
-    """Of one listener."""
+class Admission:
+    """The admission check of one listener."""
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
-        self._told_at = -math.inf
+        self._logged_at = -math.inf
 
     def check(self, link: Link) -> None:
-        """:raises Busy: where there is no room for the peer.
-        :raises NotPermitted: where its certificate was revoked.
+        """Check that a link's peer may connect.
+
+        :raises Busy: if there is no capacity for another connection from this peer.
+        :raises NotPermitted: if the peer's certificate is revoked.
         """
         assert link.transport is not None
         try:
@@ -34,27 +36,29 @@ class Door:
             check_room(link.transport.descriptor, self._runtime.most_open, link.peer)
         except (Busy, NotPermitted) as error:
             now = self._runtime.clock.seconds()
-            if now - self._told_at >= TOLD_SECONDS:
-                self._told_at = now
-                _log.warn("{peer} is turned away: {error}", peer=link.peer, error=error)
+            if now - self._logged_at >= LOG_INTERVAL_SECONDS:
+                self._logged_at = now
+                _log.warn("rejected a connection from {peer}: {error}", peer=link.peer, error=error)
             raise
 
 
 class AcceptedLink(Link):
-    """The end that a listener has. Whoever is not let in is told why, and when to come again, in
-    the place of HELLO: after that he would believe himself in, and come again at once (R23).
+    """The server end of a link.
 
-    :ivar turned_away: whether that is so; the door has told the log.
+    A rejected peer receives the reason and a retry delay instead of HELLO. After a HELLO, it would
+    consider the connection successful and reconnect without backoff (R23).
+
+    :ivar rejected: whether the peer was rejected. The admission check logs rejections.
     """
 
-    door: Door
-    turned_away = False
+    admission: Admission
+    rejected = False
 
     def connectionMade(self) -> None:
         try:
-            self.door.check(self)
+            self.admission.check(self)
         except GridError as error:
-            self.turned_away = True
+            self.rejected = True
             self.close(error)
         else:
             super().connectionMade()

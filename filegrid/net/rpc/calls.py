@@ -19,9 +19,10 @@ Owner = TypeVar("Owner")
 
 
 class Caller(NamedTuple):
-    """Who calls, over which link, and the envelope of the call.
+    """The context of an incoming call: the peer, its link and the call envelope.
 
-    :ivar acting_for: of a gateway: the name of the key for which it asks, once that was looked at.
+    :ivar acting_for: for a gateway, the name of the access key on whose behalf it calls. It is set
+        once the key has been checked.
     """
 
     link: Link
@@ -30,11 +31,11 @@ class Caller(NamedTuple):
     acting_for: str = ""
 
     def receive_into(self, sink: Sink) -> None:
-        """Direct the call's data frames; to be said before the handler first awaits anything."""
+        """Route the call's data frames to `sink`. Call this before the handler's first await."""
         self.link.receive_into(self.call.id, sink)
 
     def attach(self, pieces: Sequence[memoryview]) -> None:
-        """Send these bytes together with the answer, which is to follow at once."""
+        """Send data together with the response, which must follow immediately."""
         self.link.attach(self.call.id, pieces)
 
     async def send(
@@ -42,7 +43,7 @@ class Caller(NamedTuple):
         body: bytes | memoryview,
         section: wire.Data.Section.ValueType = wire.Data.SECTION_CONTENT,
     ) -> None:
-        """Send a piece of the transfer back, then wait until the transport takes more."""
+        """Send one data frame to the caller, then wait until the transport can take more."""
         self.link.send_data(self.call.id, body, section=section)
         await self.link.drained()
 
@@ -52,14 +53,14 @@ Handler: TypeAlias = Callable[[Caller, Message], Awaitable[Message]]
 
 @dataclass(frozen=True, slots=True)
 class Method:
-    """What answers a request, and for whom."""
+    """A request handler and the roles that may call it."""
 
     roles: frozenset[Role]
     handle: Handler
 
 
 class answers(Generic[Request]):
-    """Marks the method of a service that answers these requests, and for whom."""
+    """A decorator that marks a method as the handler of `requests`, callable by `roles`."""
 
     def __init__(self, roles: frozenset[Role], *requests: type[Request]) -> None:
         self._roles = roles
@@ -76,12 +77,12 @@ _MARK = "_answers"
 
 
 def answered_by(service: type) -> dict[str, frozenset[Role]]:
-    """Who may ask what of a service of this class: roles by the request's field in ``Call``."""
+    """Return the roles allowed for each request of a service class, by field name in ``Call``."""
     return {name: roles for _, name, roles in _marked(service)}
 
 
 def methods_of(service: object) -> dict[str, Method]:
-    """All that :class:`answers` marked in the class of `service`, by the request's field."""
+    """Return the handlers marked with :class:`answers`, by the request's field name."""
     return {
         name: Method(roles, getattr(service, method))
         for method, name, roles in _marked(type(service))
@@ -89,7 +90,7 @@ def methods_of(service: object) -> dict[str, Method]:
 
 
 def _marked(service: type) -> Iterator[tuple[str, str, frozenset[Role]]]:
-    """Method, request and roles; what a class inherits too, where it has its own way of it."""
+    """Yield each handler's method name, request and roles, including inherited marks."""
     for part in reversed(service.__mro__):
         for method, function in vars(part).items():
             for name, roles in getattr(function, _MARK, {}).items():
@@ -97,24 +98,24 @@ def _marked(service: type) -> Iterator[tuple[str, str, frozenset[Role]]]:
 
 
 class Service(Protocol):
-    """What a node answers on its links."""
+    """The request handlers and link callbacks of a node."""
 
     @property
     def methods(self) -> Mapping[str, Method]:
-        """By the name of the request's field in :class:`Call`."""
+        """The handlers, by the name of the request's field in :class:`Call`."""
 
     def link_up(self, link: Link) -> None:
-        """The HELLOs are exchanged.
+        """Accept a link after both ends have sent HELLO.
 
-        :raises GridError: to refuse the link.
+        :raises GridError: to reject the link.
         """
 
     def link_down(self, link: Link, error: GridError) -> None:
-        """A link that was up is gone."""
+        """Handle the loss of an established link."""
 
 
 class NoService:
-    """What a pure caller answers: nothing."""
+    """The service of an endpoint that only makes calls and handles none."""
 
     methods: Mapping[str, Method] = {}
 

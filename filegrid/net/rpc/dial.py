@@ -1,4 +1,4 @@
-"""Making links: dialling one, keeping one up, pooling those of the data plane."""
+"""Create links: dial once, reconnect persistently, or pool data plane connections."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Address, Identity, Role
-from filegrid.net.rpc.admission import AcceptedLink, Door
+from filegrid.net.rpc.admission import AcceptedLink, Admission
 from filegrid.net.rpc.calls import NoService, Service
-from filegrid.net.rpc.dispatch import Answering
+from filegrid.net.rpc.dispatch import Dispatcher
 from filegrid.net.rpc.exchange import Answer
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.frames import Plane
@@ -26,26 +26,28 @@ from filegrid.runtime import Runtime
 from filegrid.trace import part
 
 CONNECT_SECONDS = 5.0
-"""TCP, TLS and HELLO together; a machine that takes longer is as good as gone."""
+"""The timeout for TCP, TLS and HELLO together. A slower machine is treated as down."""
 
 MIN_BACKOFF_SECONDS = 0.1
 MAX_BACKOFF_SECONDS = 2.0
-"""A head that comes back finds its chunk servers within this time."""
+"""The longest reconnect delay, which bounds how soon chunk servers rejoin a restarted head."""
 
 IDLE_SECONDS = 30.0
-"""A data connection that nobody used for so long is closed."""
+"""A pooled data connection is closed after being idle for this long."""
 
 KEPT_PER_PEER = 8
-"""Idle data connections to one address that are kept so long; each holds TLS buffers of some 100
-KiB."""
+"""The number of idle connections per address that are kept for ``IDLE_SECONDS``. Each holds a few
+hundred KiB of TLS buffers.
+"""
 
 MAX_IDLE_PER_PEER = 64
 SPARE_SECONDS = 2.0
-"""More of them, that long: as many as there were transfers at once a moment ago, as the next ones
-come. A handshake costs both ends more than a transfer of some 100 KiB."""
+"""How long further idle connections are kept, so that the next burst of transfers can reuse them. A
+handshake costs both ends more than a transfer of a few hundred KiB.
+"""
 
 MAX_HEADS = 32
-"""Dialled at once, with those that heads tell of; a grid has three or five."""
+"""The most heads to stay connected to, including discovered ones. A grid has three or five."""
 
 AnyLink = TypeVar("AnyLink", bound=Link)
 
@@ -55,20 +57,22 @@ _log = Logger()
 def acceptor(
     plane: Plane, runtime: Runtime, hello: Callable[[], wire.Hello], service: Service
 ) -> Callable[[Identity], Protocol]:
-    """What a listener builds for each peer that has proved who it is."""
-    door = Door(runtime)
+    """Return the factory with which a listener builds a link for each authenticated peer."""
+    admission = Admission(runtime)
 
     def build(peer: Identity) -> Link:
         if peer.role is Role.INVITED and "enroll" not in service.methods:
-            raise NotPermitted("an invitation opens nothing here", str(peer))
+            raise NotPermitted(
+                "an invitation can only be used to join the grid through a head", str(peer)
+            )
         link = AcceptedLink(
             plane,
             clock=runtime.clock,
             hello=hello(),
             peer=peer,
-            dispatcher=partial(Answering, service=service, tracer=runtime.tracer),
+            dispatcher=partial(Dispatcher, service=service, tracer=runtime.tracer),
         )
-        link.door = door
+        link.admission = admission
         link.up.addErrback(_refused, link)
         return _watched(runtime, link)
 
@@ -76,14 +80,16 @@ def acceptor(
 
 
 def _refused(failure: Failure, link: AcceptedLink) -> None:
-    if not link.turned_away:
+    if not link.rejected:
         _log.info(
-            "{peer} did not get as far as HELLO: {reason}", peer=link.peer, reason=failure.value
+            "{peer} did not complete the HELLO exchange: {reason}",
+            peer=link.peer,
+            reason=failure.value,
         )
 
 
 def _watched(runtime: Runtime, link: AnyLink) -> AnyLink:
-    """The same; it ends when its peer is revoked."""
+    """Arrange for a link to close if its peer is revoked, and return the link."""
     runtime.revocations.watch(link)
     link.on_end = runtime.revocations.forget
     return link
@@ -99,35 +105,37 @@ async def dial(
     service: Service | None = None,
     timeout_seconds: float = CONNECT_SECONDS,
 ) -> Link:
-    """A link to the node of this role at this address, up.
+    """Connect to a node with the given role, and return the established link.
 
-    :raises Unavailable: where none comes up in time.
-    :raises NotPermitted: where somebody else is there, or does not let us in.
+    :raises Unavailable: if the link is not established in time.
+    :raises NotPermitted: if the peer has a different role or rejects the connection.
     """
     answering = service if service is not None else NoService()
 
     def build(peer: Identity) -> Link:
         if peer.role is not role:
-            raise NotPermitted(f"{peer} answers where a {role.value} should", str(address))
+            raise NotPermitted(
+                f"expected a {role.value} node at this address, but found {peer}", str(address)
+            )
         runtime.revocations.check(peer)
         link = Link(
             plane,
             clock=runtime.clock,
             hello=hello,
             peer=peer,
-            dispatcher=partial(Answering, service=answering, tracer=runtime.tracer),
+            dispatcher=partial(Dispatcher, service=answering, tracer=runtime.tracer),
         )
         return _watched(runtime, link)
 
     end = runtime.clock.seconds() + timeout_seconds
     link = await runtime.network.connect(address, build, timeout_seconds=timeout_seconds)
     assert isinstance(link, Link)
-    late = Unavailable(f"no HELLO within {timeout_seconds:g} s", str(address))
+    late = Unavailable(f"the peer sent no HELLO within {timeout_seconds:g} s", str(address))
     timer = runtime.clock.callLater(max(0.0, end - runtime.clock.seconds()), link.abort, late)
     try:
         await link.up
     except CancelledError:
-        link.abort(Unavailable("the connection is not wanted any more", str(address)))
+        link.abort(Unavailable("the connection attempt was cancelled", str(address)))
         raise
     finally:
         if timer.active():
@@ -136,11 +144,12 @@ async def dial(
 
 
 class Dialler:
-    """Keeps one control link to one address up, dialling again whenever it is lost.
+    """Maintains a control link to one address, and reconnects whenever it is lost.
 
-    :ivar link: the link while it is up.
-    :ivar trouble: why it is not.
-    :ivar peer_name: who answered there last; empty before anybody did.
+    :ivar link: the link, or None while it is down.
+    :ivar trouble: the reason why the link is down.
+    :ivar peer_name: the name of the last peer at this address, or empty before the first
+        connection.
     """
 
     def __init__(
@@ -159,7 +168,7 @@ class Dialler:
         self._runtime = runtime
         self._role = role
         self._hello = hello
-        self._service = _Watching(service if service is not None else NoService(), self._lost)
+        self._service = _LossReporter(service if service is not None else NoService(), self._lost)
         self._backoff_seconds = MIN_BACKOFF_SECONDS
         self._timer: IDelayedCall | None = None
         self._attempt: Deferred[None] | None = None
@@ -171,7 +180,7 @@ class Dialler:
         self._dial()
 
     async def stop(self) -> None:
-        """Close the link; nothing is dialled again."""
+        """Close the link and stop reconnecting."""
         self._stopped = True
         if self._timer is not None:
             self._timer.cancel()
@@ -185,7 +194,7 @@ class Dialler:
             waiter.errback(Failure(Unavailable("the connection was closed", str(self.address))))
 
     def when_up(self) -> Deferred[Link]:
-        """Fires with the link, now or as soon as there is one; cancel it to stop waiting."""
+        """Return a cancellable Deferred that fires with the link as soon as it is up."""
         waiter: Deferred[Link] = Deferred(self._waiting.remove)
         if self.link is not None:
             waiter.callback(self.link)
@@ -209,9 +218,11 @@ class Dialler:
             )
         except GridError as error:
             self._failed(error)
-        except Exception as error:  # whatever it is, the next time may be better
+        except Exception as error:  # retry after unexpected errors too
             if not self._stopped:
-                self._failed(Unavailable(f"dialling it failed: {error!r}", str(self.address)))
+                self._failed(
+                    Unavailable(f"the connection attempt failed: {error!r}", str(self.address))
+                )
         else:
             self._came_up(link)
         finally:
@@ -221,7 +232,7 @@ class Dialler:
         if self._stopped:
             link.close()
             return
-        _log.info("linked to {peer} at {address}", peer=link.peer, address=self.address)
+        _log.info("connected to {peer} at {address}", peer=link.peer, address=self.address)
         self._backoff_seconds = MIN_BACKOFF_SECONDS
         self.link, self.peer_name = link, link.peer.name
         waiting, self._waiting = self._waiting, []
@@ -235,11 +246,11 @@ class Dialler:
 
     def _failed(self, error: GridError) -> None:
         if str(error) != str(self.trouble):
-            _log.info("no link to {address}: {reason}", address=self.address, reason=error)
+            _log.info("no connection to {address}: {reason}", address=self.address, reason=error)
         self.trouble = error
         if self._stopped:
             return
-        # Full jitter, so that a head that comes back is not met by all its servers at once.
+        # Add jitter so that a restarted head is not hit by all its servers at once.
         pause_seconds = max(self._backoff_seconds, 2 * error.retry_after_seconds)
         delay = self._runtime.random.uniform(0.5, 1.0) * pause_seconds
         self._backoff_seconds = min(self._backoff_seconds * 2, MAX_BACKOFF_SECONDS)
@@ -247,10 +258,10 @@ class Dialler:
 
 
 class Diallers:
-    """Kept links to all heads: those that were configured, and those that joined the grid since.
+    """Persistent links to all heads, both configured and discovered later.
 
-    :param make: a dialler for an address.
-    :ivar stopped: nothing is dialled any more.
+    :param make: creates the dialler for an address.
+    :ivar stopped: whether :meth:`stop` has been called.
     """
 
     def __init__(self, make: Callable[[Address], Dialler], addresses: Iterable[Address]) -> None:
@@ -274,33 +285,35 @@ class Diallers:
             await dialler.stop()
 
     def learn(self, addresses: Iterable[Address]) -> None:
-        """Dial those of these that are new, in their order: every simulated run is alike."""
+        """Start dialling any new addresses, in order, so that simulation is deterministic."""
         for address in addresses:
             is_known = any(dialler.address == address for dialler in self._all)
-            if not is_known and not self.stopped and self._has_room():
+            if not is_known and not self.stopped and self._make_space():
                 self._all.append(dialler := self._make(address))
                 if self._started:
                     dialler.start()
 
-    def _has_room(self) -> bool:
-        """Whether there is any for one more, if need be in the place of one that is gone: heads are
-        replaced for as long as a process runs."""
+    def _make_space(self) -> bool:
+        """Return whether another head fits, evicting a disconnected, discovered one if necessary.
+
+        Eviction is needed because any number of heads may be replaced during a process's lifetime.
+        """
         if len(self._all) < MAX_HEADS:
             return True
-        told = (one for one in self._all if one.address not in self._configured)
-        gone = next((one for one in told if one.link is None), None)
+        discovered = (one for one in self._all if one.address not in self._configured)
+        gone = next((one for one in discovered if one.link is None), None)
         if gone is not None:
             self._all.remove(gone)
             Deferred.fromCoroutine(gone.stop())
         return gone is not None
 
     def order(self, key: Callable[[Dialler], bool]) -> None:
-        """Those come last of which this is true; otherwise all stay in their order."""
+        """Move the diallers for which `key` is true to the end, preserving the order otherwise."""
         self._all.sort(key=key)
 
 
-class _Watching:
-    """A service, and somebody who wants to know when its link goes down."""
+class _LossReporter:
+    """A service wrapper that also calls `lost` when a link goes down."""
 
     def __init__(self, service: Service, lost: Callable[[Link, GridError], None]) -> None:
         self._service = service
@@ -316,7 +329,7 @@ class _Watching:
 
 
 class DataPool:
-    """Connections of the data plane, each lent to one transfer at a time."""
+    """A pool of data plane connections, each used by one transfer at a time."""
 
     def __init__(
         self,
@@ -328,13 +341,13 @@ class DataPool:
         self._hello = hello
         self._connect_seconds = connect_seconds
         self._idle: dict[Address, list[tuple[Link, IDelayedCall]]] = {}
-        self._lent: dict[Link, None] = {}  # in order: every run is alike
+        self._in_use: dict[Link, None] = {}  # ordered, for deterministic simulation
         self._closed = False
 
     async def acquire(self, address: Address) -> Link:
-        """A link to the chunk server at this address, idle or new.
+        """Return an idle or new link to the chunk server at `address`.
 
-        :raises Unavailable: where none comes up in time.
+        :raises Unavailable: if no link is established in time.
         """
         if self._closed:
             raise Unavailable("this client is closed", str(address), advice="connect again")
@@ -343,19 +356,19 @@ class DataPool:
             link, timer = idle.pop()
             timer.cancel()
             if link.alive:
-                self._lent[link] = None
+                self._in_use[link] = None
                 return link
         with part("connecting"):
             link = await self._dial(address)
-        self._lent[link] = None
-        if self._closed:  # meanwhile
+        self._in_use[link] = None
+        if self._closed:  # closed while connecting
             self.drop(link)
         return link
 
     async def reach(self, address: Address) -> None:
-        """Return where a new connection to the chunk server at this address comes up.
+        """Check that a new connection to the chunk server at `address` succeeds.
 
-        :raises GridError: why none does.
+        :raises GridError: if it fails.
         """
         (await self._dial(address)).close()
 
@@ -370,8 +383,8 @@ class DataPool:
         )
 
     def release(self, address: Address, link: Link) -> None:
-        """Give it back after a transfer that ended well; after any other, :meth:`drop` it."""
-        self._lent.pop(link, None)
+        """Return a link to the pool after a successful transfer. Otherwise use :meth:`drop`."""
+        self._in_use.pop(link, None)
         idle = self._idle.setdefault(address, [])
         if self._closed or not link.alive or link.is_worn or len(idle) >= MAX_IDLE_PER_PEER:
             link.close()
@@ -381,25 +394,25 @@ class DataPool:
         idle.append((link, timer))
 
     def drop(self, link: Link) -> None:
-        """End a link on which something of an unfinished transfer may still come."""
-        self._lent.pop(link, None)
-        link.abort(Unavailable("the transfer was given up", str(link.peer)))
+        """Abort a link that may still carry data of an unfinished transfer."""
+        self._in_use.pop(link, None)
+        link.abort(Unavailable("the transfer was aborted", str(link.peer)))
 
     def close(self) -> None:
-        """End all links, and make no more."""
+        """Close all links and refuse new ones."""
         self._closed = True
         idle, self._idle = self._idle, {}
         for links in idle.values():
             for link, timer in links:
                 timer.cancel()
                 link.close()
-        for link in list(self._lent):
+        for link in list(self._in_use):
             self.drop(link)
 
     async def ask(
         self, address: Address, request: Message, answer: type[Answer], *, timeout_seconds: float
     ) -> Answer:
-        """One call without a transfer, on a pooled connection."""
+        """Make one call without data frames on a pooled connection."""
         link = await self.acquire(address)
         try:
             found = await link.call(request, answer, timeout_seconds=timeout_seconds)

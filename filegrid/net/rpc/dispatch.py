@@ -1,4 +1,4 @@
-"""The calls of a peer, and the coroutines that answer them."""
+"""Dispatch a peer's calls to their handlers."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from filegrid.trace import Trace, enter, leave
 _log = Logger()
 
 
-class Answering:
-    """Of one link.
+class Dispatcher:
+    """The incoming calls of one link.
 
     :param reply: sends the outcome of a call.
     """
@@ -48,7 +48,7 @@ class Answering:
         call, trace = event.call, None
         if call.trace_id:
             trace = Trace(call.trace_id, self._tracer.now, call.wants_spent)
-        token = enter(trace)  # also None: it may come while another request is worked on
+        token = enter(trace)  # even if None, to mask the trace of another request
         work = begun(self._answer(event, trace))
         leave(token)
         if work is not None and not work.called:
@@ -72,15 +72,18 @@ class Answering:
         except CancelledError:
             outcome = Cancelled("the call was cancelled", str(peer))
         except Exception:
-            _log.failure("{method} of {peer} failed", method=event.method, peer=peer)
-            outcome = InternalError(f"{event.method} failed", advice="the node's log tells why")
+            _log.failure("request {method} from {peer} failed", method=event.method, peer=peer)
+            outcome = InternalError(
+                f"request {event.method} failed unexpectedly",
+                advice="see the node's log for details",
+            )
         self._sinks.pop(event.call.id, None)
         seconds = tracer.now() - began_at
         tracer.calls.add(seconds, event.method)
         spent = tracer.end(trace, seconds, event.method, peer) if trace is not None else None
         self._reply(event.call.id, outcome, spent)
 
-    # What comes with a call.
+    # Data frames of incoming calls.
 
     def receive_into(self, call_id: int, sink: Sink) -> None:
         self._sinks[call_id] = sink
@@ -89,24 +92,24 @@ class Answering:
         sink = self._sinks.get(data.call_id)
         if sink is not None:
             sink.data_received(data)
-        # Otherwise the transfer was cancelled or has failed, and its last pieces crossed the news.
+        # Otherwise the transfer was cancelled or failed while this frame was in flight.
 
     @property
     def held(self) -> bool:
-        """Whether this end holds what comes for one of them."""
+        """Whether this end has paused the incoming data of any call."""
         return any(sink.held for sink in self._sinks.values())
 
-    # How they end early.
+    # Cancellation.
 
     def cancel(self, call_id: int) -> None:
-        """The peer waits for it no more."""
-        self._lose_sink(call_id, Cancelled("the caller took the request back"))
+        """Cancel a call at the peer's request."""
+        self._lose_sink(call_id, Cancelled("the caller cancelled the request"))
         work = self._working.get(call_id)
         if work is not None:
             work.cancel()
 
     def end(self, error: GridError) -> None:
-        """The link is lost, and nobody waits for any of them."""
+        """Cancel all calls because the link is lost."""
         for call_id in list(self._sinks):
             self._lose_sink(call_id, error)
         for work in list(self._working.values()):
@@ -119,7 +122,7 @@ class Answering:
 
 
 def _not_permitted(peer: Identity, name: str, method: Method | None) -> NotPermitted:
-    advice = "use one whose role does"
+    advice = "use a certificate with a role that allows this request"
     if method is not None and Role.OPERATOR in method.roles:
-        advice = "use an operator's, as with --grid operator.toml"
-    return NotPermitted(f"the certificate of {peer} does not open {name}", advice=advice)
+        advice = "use an operator certificate, for example with --grid operator.toml"
+    return NotPermitted(f"permission denied: {peer} may not call {name}", advice=advice)

@@ -1,4 +1,4 @@
-"""Push producers for coroutines and for pipelines: who waits for whom."""
+"""Backpressure primitives for coroutines and write pipelines."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from filegrid.runtime import Transport
 
 
 @implementer(IPushProducer)
-class Gate:
-    """A producer that a coroutine can wait at.
+class SendGate:
+    """A push producer that lets a coroutine wait until the consumer can take more data.
 
-    :ivar closed: true while the consumer's buffer is full.
+    :ivar closed: True while the consumer's buffer is full.
     """
 
     def __init__(self) -> None:
@@ -32,19 +32,19 @@ class Gate:
             waiter.callback(None)
 
     def stopProducing(self) -> None:
-        """The consumer is gone; whoever owns the gate says why with :meth:`fail`."""
+        """Do nothing. The owner reports the loss of the consumer with :meth:`fail`."""
 
     def fail(self, error: GridError) -> None:
-        """Wake whoever waits, now and later, with this error."""
+        """Fail all current and future waiters with `error`."""
         self._error = error
         waiting, self._waiting = self._waiting, []
         for waiter in waiting:
             waiter.errback(error)
 
     async def passable(self) -> None:
-        """Return once the gate is open.
+        """Wait until the gate is open.
 
-        :raises GridError: the one that :meth:`fail` was given.
+        :raises GridError: the error passed to :meth:`fail`.
         """
         if self._error is not None:
             raise self._error
@@ -58,7 +58,7 @@ class Gate:
 
 
 class Signal:
-    """One coroutine waits for it at a time; given while nobody waits it is lost."""
+    """A wake-up signal for one waiting coroutine. It is lost if no coroutine is waiting."""
 
     def __init__(self) -> None:
         self._waiting: Deferred[None] | None = None
@@ -74,11 +74,11 @@ class Signal:
 
 
 class Brake:
-    """Pauses one producer while any of several consumers asks for it."""
+    """Pauses one producer for as long as any of several consumers requires it."""
 
     def __init__(self, producer: Transport) -> None:
         self._producer = producer
-        self._held: dict[int, object] = {}  # by identity
+        self._held: dict[int, object] = {}  # keyed by identity
 
     @property
     def held(self) -> bool:
@@ -99,8 +99,8 @@ class Brake:
 
 
 @implementer(IPushProducer)
-class Lever:
-    """What one consumer sees of a :class:`Brake`: it pulls on behalf of itself only."""
+class BrakeHandle:
+    """A push producer that holds and releases a :class:`Brake` on behalf of one consumer."""
 
     def __init__(self, brake: Brake) -> None:
         self._brake = brake

@@ -1,17 +1,17 @@
-"""Noticing that the other end of a link is gone, where nothing says so.
+"""Keepalives: detect a dead peer when the connection reports no error.
 
-A machine that lost its power, a way on which packets vanish and a firewall that forgot a connection
-end it at one side only. Whoever sends is told some day; whoever only listens never is. So each end
-sees to it that something is said and heard in every turn, and gives up after some silent ones.
+A power loss, a network that drops packets, or a firewall that forgets a connection ends it on one
+side only. A sender finds out eventually, but a pure receiver never does. Each end therefore ensures
+that it both sends and receives something in every interval, and gives up after several silent
+intervals.
 
-The question is a call without a request. Every release answers it, if only to say that it does not
-know the request, and that is a sign of life too. One question serves both ends. The end that takes
-much in, and has nothing to say to it, asks as well: so the other hears from it while its own
-question waits behind all that it sends.
+A ping is a call without a request. Every release responds to it, if only with an unknown-request
+error, so one ping serves both ends. An end that only receives also pings, so that the sender hears
+from it while the sender's own ping is queued behind its data.
 
-While calls are under way on a data connection, turns are short: who sends a chunk to a machine that
-is gone knows it in seconds, and no server is blamed for a silent one behind it, as its own signs of
-life come. A slow disk keeps none of them back.
+While calls are in flight on a data connection, the interval is short. A sender then detects a dead
+machine within seconds, and a server is not blamed for a silent server further down the pipeline,
+because its own keepalives still arrive. A slow disk does not delay them.
 """
 
 from __future__ import annotations
@@ -22,35 +22,40 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from filegrid.protocol.frames import Plane
 
-TURN_SECONDS = {Plane.CONTROL: 3.0, Plane.DATA: 30.0}
-"""A chunk server that nobody hears is dead after some seconds: it should be back soon after that. A
-question and its answer take a head some 0.15 ms, so 300 idle links a hundredth of its time. Of data
-connections these are the turns of those that idle."""
+KEEPALIVE_SECONDS = {Plane.CONTROL: 3.0, Plane.DATA: 30.0}
+"""The keepalive interval for control links and for idle data links. A silent chunk server is
+declared dead within seconds, so it should reconnect soon after. A ping costs a head about 0.15 ms,
+so 300 idle links take about 1% of its time.
+"""
 
-CALL_TURN_SECONDS = 1.5
-"""Of a data connection with calls under way: a peer is gone after as long as heads take a chunk
-server for dead."""
+CALL_KEEPALIVE_SECONDS = 1.5
+"""The interval on a data link with calls in flight. It detects a dead peer about as fast as the
+heads detect a dead chunk server.
+"""
 
-MAX_SILENT_TURNS = 3
-"""The first question may be lost in a turn of the peer that takes long, as when a head reads lists
-of chunks; to drop its link then would cost it another list."""
+MAX_SILENT_INTERVALS = 3
+"""The number of silent intervals after which a link is dropped. A peer may miss the first ping
+while it is busy, such as a head that is loading inventories and would have to load one again if the
+link dropped.
+"""
 
 
-class Pulse:
-    """One end's watch over the other.
+class Keepalive:
+    """The keepalive timer for one end of a link.
 
-    :param ask: sends the question.
-    :param is_needed: where it is not, the watch ends with the turn, until it is started again.
-    :param is_held: whether silence means nothing, as this end holds the other one, or waits for
-        nothing from it.
-    :param lost: called once, with the seconds for which nothing was heard.
-    :ivar heard: something came since the last turn; :ivar said: something was sent.
+    :param ask: sends a ping.
+    :param is_needed: if this returns False at a tick, the timer stops until it is started again.
+    :param is_held: returns whether silence is expected, because this end has paused the peer or is
+        not waiting for it.
+    :param lost: called once, with the duration of the silence in seconds.
+    :ivar heard: whether anything was received since the last tick.
+    :ivar said: whether anything was sent since the last tick.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
-        turn_seconds: float,
+        interval_seconds: float,
         *,
         ask: Callable[[], None],
         is_held: Callable[[], bool],
@@ -59,42 +64,42 @@ class Pulse:
     ) -> None:
         self.heard = self.said = True
         self._clock = clock
-        self._turn_seconds = turn_seconds
+        self._interval_seconds = interval_seconds
         self._ask = ask
         self._is_held = is_held
         self._lost = lost
         self._is_needed = is_needed
-        self._silent_turns = 0
-        self._turn_at = 0.0
+        self._silent_intervals = 0
+        self._tick_at = 0.0
         self._timer: IDelayedCall | None = None
 
     def start(self) -> None:
-        """Watch from now on; nothing where it is being done."""
+        """Start the timer, unless it is already running."""
         if self._timer is None:
             self.heard = self.said = True
-            self._silent_turns = 0
+            self._silent_intervals = 0
             self._wait()
 
     def _wait(self) -> None:
-        self._turn_at = self._clock.seconds() + self._turn_seconds
-        self._timer = self._clock.callLater(self._turn_seconds, self._turn)
+        self._tick_at = self._clock.seconds() + self._interval_seconds
+        self._timer = self._clock.callLater(self._interval_seconds, self._tick)
 
     def stop(self) -> None:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
 
-    def _turn(self) -> None:
+    def _tick(self) -> None:
         if not self._is_needed():
             self._timer = None
             return
-        # A process that was stopped meanwhile has heard nothing, and that says nothing (R18).
-        has_slept = self._clock.seconds() - self._turn_at > self._turn_seconds
+        # Silence proves nothing if this process was itself suspended (R18).
+        has_slept = self._clock.seconds() - self._tick_at > self._interval_seconds
         if self.heard or has_slept or self._is_held():
-            self._silent_turns = 0
+            self._silent_intervals = 0
         else:
-            self._silent_turns += 1
-        if self._silent_turns == MAX_SILENT_TURNS:
-            self._lost(MAX_SILENT_TURNS * self._turn_seconds)
+            self._silent_intervals += 1
+        if self._silent_intervals == MAX_SILENT_INTERVALS:
+            self._lost(MAX_SILENT_INTERVALS * self._interval_seconds)
             return
         if not (self.heard and self.said):
             self._ask()

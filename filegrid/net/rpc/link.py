@@ -1,8 +1,8 @@
-"""A live connection between two nodes: calls in both directions, and transfers.
+"""A link: a connection between two nodes that carries calls and data in both directions.
 
-The protocol's rules are :mod:`filegrid.protocol.connection`'s; here are its transport and its life
-from the first byte to the last. What is under way on it is :class:`.Exchanges`' and
-:class:`.Answering`'s.
+:mod:`filegrid.protocol.connection` implements the protocol. This module adds the transport and the
+    connection's lifecycle. Outgoing calls are tracked by :class:`.PendingCalls`, and incoming calls
+    by :class:`.Dispatcher`.
 """
 
 from __future__ import annotations
@@ -22,10 +22,10 @@ from twisted.python.failure import Failure
 from filegrid.errors import Busy, DeadlineExceeded, GridError, Unavailable
 from filegrid.model import CLIENTS, Identity
 from filegrid.net.rpc.exchange import Answer, Exchange, Sink, Way, expect
-from filegrid.net.rpc.flow_control import Gate
-from filegrid.net.rpc.keepalive import CALL_TURN_SECONDS, TURN_SECONDS, Pulse
+from filegrid.net.rpc.flow_control import SendGate
+from filegrid.net.rpc.keepalive import CALL_KEEPALIVE_SECONDS, KEEPALIVE_SECONDS, Keepalive
 from filegrid.net.rpc.outbox import Outbox
-from filegrid.net.rpc.pending_calls import Exchanges
+from filegrid.net.rpc.pending_calls import PendingCalls
 from filegrid.protocol.connection import (
     ROLE_ON_WIRE,
     CallReceived,
@@ -46,21 +46,22 @@ from filegrid.runtime import Transport
 from filegrid.trace import current, part
 
 HELLO_SECONDS = 10.0
-"""A peer that has proved who it is has this long to say HELLO."""
+"""The time that an authenticated peer has to send HELLO."""
 
 CLOSE_SECONDS = 5.0
-"""A clean close needs the peer's word; without it the connection is dropped after so long."""
+"""The time to wait for the peer to confirm a clean close before the connection is aborted."""
 
 STALL_SECONDS = 30.0
-"""A peer that reads nothing of a transfer for so long is dropped."""
+"""A peer that reads no transfer data for this long is disconnected."""
 
 MAX_UNREAD_BYTES = 64 * 1024 * 1024
-"""Of answers that wait for a peer which reads none but goes on asking."""
+"""The limit on unsent responses for a peer that keeps sending requests without reading."""
 
 MAX_KEY_BYTES = 256 * 1024**3
-"""What one connection carries either way before it is made anew, and its keys with it. AES-GCM is
-safe for 2^24.5 records of 16 KiB under one key (RFC 8446, section 5.5), 362 GiB; OpenSSL renews
-keys only when told to, which no binding for Python does."""
+"""The most data in either direction before a connection is replaced to get new keys. AES-GCM is
+safe for 2^24.5 records of 16 KiB, or 362 GiB, under one key (RFC 8446, section 5.5). OpenSSL
+updates keys only on request, and no Python binding exposes that.
+"""
 
 _CLIENTS = frozenset(ROLE_ON_WIRE[role] for role in CLIENTS)
 
@@ -87,14 +88,14 @@ class CallHandler(Protocol):
 
 
 class Link(TwistedProtocol):
-    """A connection as both ends use it, from its first byte to its last.
+    """One end of a connection between two nodes.
 
-    :param hello: what this end says of itself; asked for when the connection is made.
-    :param peer: who the other end is, by its certificate.
+    :param hello: the HELLO that this end sends when the connection is made.
+    :param peer: the identity in the peer's certificate.
     :param dispatcher: builds the handler of the peer's calls.
-    :ivar up: fires with the peer's HELLO, or with the reason why it never came.
+    :ivar up: fires with the peer's HELLO, or fails if the link ends before it arrives.
     :ivar gate: closed while the transport's buffer is full.
-    :ivar on_end: called once, when no calls can be made on it any more.
+    :ivar on_end: called once, when the link can no longer make calls.
     """
 
     transport: Transport | None  # type: ignore[assignment]  # what our networks give is more
@@ -112,67 +113,67 @@ class Link(TwistedProtocol):
         self.peer = peer
         self.peer_hello: wire.Hello | None = None
         self.up: Deferred[wire.Hello] = Deferred()
-        self.gate = Gate()
-        self.keeps_received = plane is Plane.DATA  # bodies are views of it; headers are not
+        self.gate = SendGate()
+        self.keeps_received = plane is Plane.DATA  # bodies are views of the buffer; headers are not
         self._protocol = Connection(plane, hello, peer)
         self._outbox = Outbox(clock, self._protocol.bytes_to_send, self._write)
         way = self._way if hello.role in _CLIENTS else None
-        self._exchanges = Exchanges(clock, peer, self.forget, way)
-        self._answering = dispatcher(self, self._reply)
+        self._exchanges = PendingCalls(clock, peer, self.forget, way)
+        self._dispatcher = dispatcher(self, self._reply)
         self._hello_timer: IDelayedCall | None = None
         self._abort_timer: IDelayedCall | None = None
-        self._pulse = Pulse(
+        self._keepalive = Keepalive(
             clock,
-            TURN_SECONDS[plane],
-            ask=self._ask_for_life,
+            KEEPALIVE_SECONDS[plane],
+            ask=self._ping,
             is_held=self._is_held,
             lost=self._give_up_silent,
         )
-        self._call_pulse = Pulse(
+        self._call_keepalive = Keepalive(
             clock,
-            CALL_TURN_SECONDS,
-            ask=self._ask_for_life,
+            CALL_KEEPALIVE_SECONDS,
+            ask=self._ping,
             is_held=lambda: not self._exchanges or self._is_held(),
             lost=self._give_up_silent,
-            is_needed=lambda: bool(self._exchanges or self._answering),
+            is_needed=lambda: bool(self._exchanges or self._dispatcher),
         )
-        self._shows_life = False  # both ends, while calls are under way
+        self._shows_life = False  # whether both ends send fast keepalives during calls
         self._plane = plane
         self._sent_bytes = self._received_bytes = 0
-        self._answers = 0  # that came
+        self._answers = 0  # responses received
         self._is_over = False
         self._closing: GridError | None = None
         self.on_end: Callable[[Link], None] = lambda _: None
 
     @property
     def alive(self) -> bool:
-        """Whether calls can still be made on it."""
+        """Whether the link can still make calls."""
         return self._closing is None
 
     @property
     def is_worn(self) -> bool:
-        """Whether its keys have been used for long enough."""
+        """Whether the link has carried so much data that it needs new keys."""
         return max(self._sent_bytes, self._received_bytes) >= MAX_KEY_BYTES
 
     @property
     def is_local(self) -> bool:
-        """Whether the peer is on this machine: a connection to oneself has one address twice."""
-        ends: Any = self.transport  # of Twisted's kind, or of the simulator's, which has no ends
+        """Whether the peer is on this machine, judged by both ends having the same address."""
+        ends: Any = self.transport  # the simulator's transport has no addresses
         try:
             return bool(ends.getHost().host == ends.getPeer().host)
         except AttributeError:
             return False
 
-    @cached_property  # asked for with each request
+    @cached_property  # needed for every request
     def peer_host(self) -> str:
-        """From where the peer speaks; empty where the transport does not know."""
-        ends: Any = self.transport  # as above
+        """The peer's IP address, or an empty string if the transport does not know it."""
+        ends: Any = self.transport  # the simulator's transport has no addresses
         try:
             return str(ends.getPeer().host)
         except AttributeError:
             return ""
 
-    # Calls of ours.
+    # Outgoing calls.
 
     def open(
         self,
@@ -184,11 +185,11 @@ class Link(TwistedProtocol):
         acting_for: str = "",
         at_once: bool = False,
     ) -> Exchange:
-        """Begin a call; what it transfers goes through the exchange and the sink.
+        """Start a call. Send its data through the returned exchange, and receive data in `sink`.
 
-        :param acting_for: of a gateway, the access key for which it asks.
-        :param at_once: whether it is not to wait for what else this turn of the reactor may have.
-        :raises Unavailable: where the link is down.
+        :param acting_for: for a gateway, the access key on whose behalf it calls.
+        :param at_once: send immediately instead of at the end of this reactor iteration.
+        :raises Unavailable: if the link is down.
         """
         if self._closing is not None:
             raise self._closing
@@ -204,7 +205,7 @@ class Link(TwistedProtocol):
         exchange = Exchange(self, call_id, timeout_seconds, sink, trace, request)
         self._exchanges.add(exchange)
         if self._shows_life:
-            self._call_pulse.start()
+            self._call_keepalive.start()
         self._outbox.flush_soon(at_once=at_once)
         return exchange
 
@@ -218,11 +219,11 @@ class Link(TwistedProtocol):
         acting_for: str = "",
         at_once: bool = False,
     ) -> Answer:
-        """Ask the peer, and return its answer; the parameters are those of :meth:`open`.
+        """Call the peer and return its response. The parameters are those of :meth:`open`.
 
-        :raises DeadlineExceeded: when none comes in time.
-        :raises Unavailable: when the link is lost first.
-        :raises GridError: what the peer answered.
+        :raises DeadlineExceeded: if no response arrives in time.
+        :raises Unavailable: if the link is lost first.
+        :raises GridError: if the peer responds with an error.
         """
         exchange = self.open(
             request,
@@ -234,7 +235,7 @@ class Link(TwistedProtocol):
         return expect(answer, await exchange.answer, self.peer)
 
     def tell(self, request: Message) -> None:
-        """Say something that nobody answers; it is lost where the link is."""
+        """Send a one-way message. It is dropped if the link is down."""
         if self._closing is None:
             self._protocol.tell(request)
             self._outbox.flush_soon()
@@ -257,22 +258,22 @@ class Link(TwistedProtocol):
             self._outbox.flush_soon()
 
     async def drained(self) -> None:
-        """Return once the transport takes more; a peer that reads nothing for long is dropped.
+        """Wait until the transport can take more data. Abort the link if the peer stops reading.
 
-        :raises GridError: where the link is lost first.
+        :raises GridError: if the link is lost first.
         """
         if not self.gate.closed:
             return
         taken = self._way().taken
-        timer = self.clock.callLater(STALL_SECONDS, lambda: look())
+        timer = self.clock.callLater(STALL_SECONDS, lambda: check_progress())
 
-        def look() -> None:
+        def check_progress() -> None:
             nonlocal taken, timer
             before, taken = taken, self._way().taken
             if taken > before:
-                timer = self.clock.callLater(STALL_SECONDS, look)
+                timer = self.clock.callLater(STALL_SECONDS, check_progress)
             else:
-                what = f"nothing was read for {STALL_SECONDS:g} s"
+                what = f"the peer has read no data for {STALL_SECONDS:g} s"
                 self.abort(DeadlineExceeded(what, str(self.peer)))
 
         try:
@@ -283,27 +284,28 @@ class Link(TwistedProtocol):
                 timer.cancel()
 
     def receive_into(self, call_id: int, sink: Sink) -> None:
-        self._answering.receive_into(call_id, sink)
+        self._dispatcher.receive_into(call_id, sink)
 
     def forget(self, exchange: Exchange) -> None:
-        """The caller waits no more: tell the peer, and drop what still comes."""
+        """Cancel an outgoing call: notify the peer, and discard anything that still arrives."""
         if self._exchanges.pop(exchange.call_id) is not None and self._closing is None:
             self._protocol.cancel(exchange.call_id)
             self._outbox.flush_soon()
 
     def carry(self, producer: IPushProducer | None) -> None:
-        """Let `producer`, instead of the link's own gate, feel the transport's flow; None: back."""
+        """Direct the transport's backpressure to `producer`, or back to the link's gate if None."""
         assert self.transport is not None
         self.transport.unregisterProducer()
-        self.gate.resumeProducing()  # whoever carries the flow from now on is told of it anew
+        self.gate.resumeProducing()  # the transport pauses the new producer if necessary
         self.transport.registerProducer(producer if producer is not None else self.gate, True)
 
     def close(
         self, error: GridError | None = None, *, within_seconds: float = CLOSE_SECONDS
     ) -> None:
-        """Close the connection, telling the peer why where there is something to tell.
+        """Close the connection, and send `error` to the peer if one is given.
 
-        :param within_seconds: after which it is dropped, whether the peer has read that or not.
+        :param within_seconds: the time after which the connection is aborted, even if data is
+            unread.
         """
         if self._closing is None:
             if error is not None:
@@ -311,14 +313,15 @@ class Link(TwistedProtocol):
             self._outbox.flush()
             self._end(error or Unavailable("the connection was closed", str(self.peer)))
         if self.transport is not None and not self._is_over:
-            # A producer keeps Twisted's transports from closing; the gate has said its last.
+            # Twisted does not close a transport that has a producer, and the gate has already
+            # failed.
             self.transport.unregisterProducer()
             self.transport.loseConnection()
             if self._abort_timer is None:
                 self._abort_timer = self.clock.callLater(within_seconds, self._abort_close)
 
     def abort(self, error: GridError) -> None:
-        """Drop the connection at once; for a peer that does not read either."""
+        """Abort the connection immediately, without waiting for the peer to read."""
         self._end(error)
         if self.transport is not None:
             self.transport.abortConnection()
@@ -328,13 +331,15 @@ class Link(TwistedProtocol):
         if self.transport is not None:
             self.transport.abortConnection()
 
-    # What Twisted calls.
+    # Called by Twisted.
 
     def connectionMade(self) -> None:
         assert self.transport is not None
         self.transport.registerProducer(self.gate, True)
         self._hello_timer = self.clock.callLater(
-            HELLO_SECONDS, self.close, DeadlineExceeded("no HELLO came in time", str(self.peer))
+            HELLO_SECONDS,
+            self.close,
+            DeadlineExceeded("the peer did not send HELLO in time", str(self.peer)),
         )
         self._protocol.say_hello()
         self._outbox.held = False
@@ -343,23 +348,26 @@ class Link(TwistedProtocol):
     def dataReceived(self, data: bytes) -> None:  # or a memoryview
         if self._closing is not None:
             return
-        self._pulse.heard = self._call_pulse.heard = True
+        self._keepalive.heard = self._call_keepalive.heard = True
         self._received_bytes += len(data)
-        self._outbox.held = True  # what is answered meanwhile leaves in one write
+        self._outbox.held = True  # batch the responses into one write
         try:
             for event in self._protocol.receive(data):
                 _EVENTS[type(event)](self, event)
                 if self._closing is not None:
                     return
         except GridError as error:
-            _log.warn("{peer} is cut off: {error}", peer=self.peer, error=error)
+            _log.warn("disconnecting {peer}: {error}", peer=self.peer, error=error)
             self.close(error)
             return
         finally:
             self._outbox.held = False
         self._outbox.flush()
-        if self._plane is Plane.CONTROL and self.is_worn:  # others end between two transfers
-            self.close(Unavailable("it is time for new keys: connect again", str(self.peer)))
+        # data links are replaced between transfers
+        if self._plane is Plane.CONTROL and self.is_worn:
+            self.close(
+                Unavailable("the connection needs new encryption keys; reconnect", str(self.peer))
+            )
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._is_over = True
@@ -380,14 +388,14 @@ class Link(TwistedProtocol):
             self._hello_timer.cancel()
             self._hello_timer = None
         self._shows_life = self._plane is Plane.DATA and event.hello.shows_life
-        self._pulse.start()
-        self._answering.link_up()
+        self._keepalive.start()
+        self._dispatcher.link_up()
         self.up.callback(event.hello)
 
     def _on_call(self, event: CallReceived) -> None:
         if self._shows_life:
-            self._call_pulse.start()
-        self._answering.begin(event)
+            self._call_keepalive.start()
+        self._dispatcher.begin(event)
 
     def _reply(self, call_id: int, outcome: Message | GridError, spent: Spent | None) -> None:
         if self._closing is None:
@@ -401,7 +409,7 @@ class Link(TwistedProtocol):
             exchange.finish(event.outcome, event.reply)
 
     def _on_cancel(self, event: CancelReceived) -> None:
-        self._answering.cancel(event.call_id)
+        self._dispatcher.cancel(event.call_id)
 
     def _on_data(self, event: DataReceived) -> None:
         exchange = self._exchanges.get(event.call_id)
@@ -409,21 +417,21 @@ class Link(TwistedProtocol):
             exchange.touch()
             exchange.sink.data_received(event)
         else:
-            self._answering.data_received(event)
+            self._dispatcher.data_received(event)
 
     def _on_give_up(self, event: PeerGaveUp) -> None:
         self._end(event.error)
         self.close()
 
-    # The rest.
+    # Keepalives and output.
 
-    def _ask_for_life(self) -> None:
-        if not self.gate.closed:  # else enough waits to be answered
+    def _ping(self) -> None:
+        if not self.gate.closed:  # otherwise enough data is already queued
             self._protocol.ask()
             self._outbox.flush_soon()
 
     def _is_held(self) -> bool:
-        return self._answering.held or any(sink.held for sink in self._exchanges.sinks())
+        return self._dispatcher.held or any(sink.held for sink in self._exchanges.sinks())
 
     def _way(self) -> Way:
         untaken_bytes = self.transport.untaken_bytes if self.transport is not None else 0
@@ -432,21 +440,23 @@ class Link(TwistedProtocol):
         return Way(self._sent_bytes, taken_bytes, received_bytes, self._answers)
 
     def _give_up_silent(self, seconds: float) -> None:
-        self.abort(Unavailable(f"nothing was heard for {seconds:g} s", str(self.peer)))
+        self.abort(Unavailable(f"the peer has been silent for {seconds:g} s", str(self.peer)))
 
     def _write(self, pieces: list[bytes | memoryview]) -> None:
         if self.transport is None:
             return
-        self._pulse.said = self._call_pulse.said = True
+        self._keepalive.said = self._call_keepalive.said = True
         self._sent_bytes += sum(map(len, pieces))
         self.transport.writeSequence(pieces)
         if self.gate.closed and self.transport.unsent_bytes > MAX_UNREAD_BYTES:
-            # In the next turn: it may be a coroutine of ours that sends.
-            greedy = Busy(f"{self.transport.unsent_bytes} bytes are unread", str(self.peer))
+            # Abort in the next reactor iteration, because one of our coroutines may be the sender.
+            greedy = Busy(
+                f"the peer has left {self.transport.unsent_bytes} bytes unread", str(self.peer)
+            )
             self.clock.callLater(0, self.abort, greedy)
 
     def _end(self, error: GridError) -> None:
-        """Whatever waits on this link fails with the reason; said once."""
+        """Fail everything that is waiting on this link. Only the first call has any effect."""
         if self._closing is not None:
             return
         self._closing = error
@@ -455,13 +465,13 @@ class Link(TwistedProtocol):
             self._hello_timer.cancel()
         self._hello_timer = None
         self._outbox.stop()
-        self._pulse.stop()
-        self._call_pulse.stop()
+        self._keepalive.stop()
+        self._call_keepalive.stop()
         self.gate.fail(error)
         self._exchanges.end(error)
-        self._answering.end(error)
+        self._dispatcher.end(error)
         if self.up.called:
-            self._answering.link_down(error)
+            self._dispatcher.link_down(error)
         else:
             self.up.errback(Failure(error))
 

@@ -1,4 +1,4 @@
-"""Frames on their way out: the small ones of one turn of the reactor leave in one write."""
+"""Coalesce the small outgoing frames of one reactor iteration into one write."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from collections.abc import Callable
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 _JOIN_BYTES = 16 * 1024
-"""Of one TLS record. Copying less than this into one write is cheaper than another record."""
+"""The size of a TLS record. Copying less than this is cheaper than sending another record."""
 
 
 class Outbox:
-    """Of one link.
+    """The outgoing buffer of one link.
 
-    :param take: what waits to be sent, in order.
-    :param write: gives it to the transport.
-    :ivar held: whether to wait for a :meth:`flush`, as more may come.
+    :param take: returns the pending data, in order.
+    :param write: passes data to the transport.
+    :ivar held: whether to wait for an explicit :meth:`flush` because more data may follow.
     """
 
     def __init__(
@@ -31,7 +31,7 @@ class Outbox:
         self._timer: IDelayedCall | None = None
 
     def flush_soon(self, *, at_once: bool = False) -> None:
-        """At the end of this turn; or now, where nothing is coming that could go along."""
+        """Flush at the end of this reactor iteration, or now if `at_once` is set."""
         if self.held:
             return
         if at_once:
@@ -52,7 +52,7 @@ class Outbox:
 
 
 def _joined(pieces: list[bytes | memoryview]) -> list[bytes | memoryview]:
-    """The same bytes, small pieces together; bodies go out uncopied."""
+    """Join adjacent small pieces, and leave large ones uncopied."""
     joined: list[bytes | memoryview] = []
     small: list[bytes | memoryview] = []
     for piece in pieces:

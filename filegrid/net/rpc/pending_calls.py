@@ -1,8 +1,8 @@
-"""The calls that one end of a link has made, and the end of those that take too long.
+"""Track a link's outgoing calls and enforce their timeouts.
 
-A client may be on a slow way, on which 256 KiB take longer than any answer. So the time of its
-calls is that in which nothing moves: it begins anew once the peer has taken what is asked, and as
-long as a long answer comes in.
+A client may be on a network so slow that 256 KiB take longer than the timeout. Its calls therefore
+time out only without progress: the timeout restarts when the peer has received the request, and for
+as long as a large response is arriving.
 """
 
 from __future__ import annotations
@@ -17,14 +17,14 @@ from filegrid.model import Identity
 from filegrid.net.rpc.exchange import Exchange, Sink, Way
 
 MOVING_SECONDS = 0.5
-"""On a way that is not cut something moves within this time."""
+"""A working network path makes some progress within this time."""
 
 
-class Exchanges:
-    """Those that are under way, by their ids.
+class PendingCalls:
+    """The calls in flight on one link, by id.
 
-    :param take_back: tells the peer that nobody waits for this one any more.
-    :param way: says how far it is; None where a slow one is as good as none.
+    :param take_back: cancels a call at the peer.
+    :param way: returns the link's progress counters. If None, progress does not extend timeouts.
     """
 
     def __init__(
@@ -37,19 +37,19 @@ class Exchanges:
         self._way = way
         self._clock = clock
         self._peer = peer
-        self._take_back = take_back
+        self._cancel = take_back
         self._all: dict[int, Exchange] = {}
         self._timer: IDelayedCall | None = None
-        self._timer_at = math.inf  # when it goes off
+        self._timer_at = math.inf  # when the timer fires
 
     def __len__(self) -> int:
         return len(self._all)
 
     def add(self, exchange: Exchange) -> None:
         self._all[exchange.call_id] = exchange
-        look_at = self._look_at(exchange)
-        if look_at < self._timer_at:
-            self._watch(look_at)
+        check_at = self._check_time(exchange)
+        if check_at < self._timer_at:
+            self._watch(check_at)
 
     def get(self, call_id: int) -> Exchange | None:
         return self._all.get(call_id)
@@ -61,7 +61,7 @@ class Exchanges:
         return (one.sink for one in self._all.values() if one.sink is not None)
 
     def end(self, error: GridError) -> None:
-        """The link is lost, and all of them fail."""
+        """Fail all calls because the link is lost."""
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
@@ -69,51 +69,54 @@ class Exchanges:
         for exchange in exchanges.values():
             exchange.finish(error)
 
-    def _look_at(self, exchange: Exchange) -> float:
-        """When to do so next: a moment before its deadline, to see then whether anything moves."""
+    def _check_time(self, exchange: Exchange) -> float:
+        """Return when to check a call next. Progress is sampled shortly before the deadline."""
         if self._way is None or exchange.way is not None:
             return exchange.deadline_at
         return exchange.deadline_at - min(MOVING_SECONDS, exchange.timeout_seconds / 2)
 
-    def _watch(self, look_at: float) -> None:
-        """One timer serves all calls: most are answered long before it goes off."""
-        self._timer_at = look_at
-        left = max(0.0, look_at - self._clock.seconds())
+    def _watch(self, check_at: float) -> None:
+        """Set the one timer that all calls share. Most calls finish long before it fires."""
+        self._timer_at = check_at
+        left = max(0.0, check_at - self._clock.seconds())
         if self._timer is not None:
             self._timer.reset(left)
         else:
-            self._timer = self._clock.callLater(left, self._look)
+            self._timer = self._clock.callLater(left, self._check)
 
-    def _look(self) -> None:
+    def _check(self) -> None:
         self._timer, self._timer_at = None, math.inf
         now = self._clock.seconds()
         for exchange in list(self._all.values()):
-            if self._look_at(exchange) > now:
+            if self._check_time(exchange) > now:
                 continue
             if exchange.sink is not None and exchange.sink.held:
-                exchange.touch()  # it is silent because we want it so
+                exchange.touch()  # this end has paused the data
             elif self._way is not None and exchange.deadline_at > now:
                 exchange.way = self._way()
-            elif self._way is None or not self._goes_on(exchange, self._way()):
-                self._take_back(exchange)
-                late = f"no answer in {exchange.timeout_seconds:g} s"
+            elif self._way is None or not self._extend(exchange, self._way()):
+                self._cancel(exchange)
+                late = f"no response within {exchange.timeout_seconds:g} s"
                 exchange.finish(DeadlineExceeded(late, str(self._peer)))
-        first_at = min(map(self._look_at, self._all.values()), default=math.inf)
+        first_at = min(map(self._check_time, self._all.values()), default=math.inf)
         if first_at < self._timer_at:
             self._watch(first_at)
 
-    def _goes_on(self, exchange: Exchange, way: Way) -> bool:
-        """Whether the peer gets more time: it has taken more of what was on its way to it, or what
-        comes from it is so long that no answer was whole meanwhile."""
+    def _extend(self, exchange: Exchange, way: Way) -> bool:
+        """Extend a call's deadline if the link is making progress, and return whether it did.
+
+        Progress means that the peer has received more of the data already sent, or that data is
+        arriving but no response is complete yet.
+        """
         before = exchange.way
         if before is None:
             return False
         if way.received > before.received and way.answers == before.answers:
-            exchange.touch()  # it may be this answer; if not, this one comes behind it
+            exchange.touch()  # this response is arriving, or is queued behind the one that is
             return True
         if not before.taken < min(before.written, way.taken):
             return False
-        has_all = way.taken >= before.written  # and what others have asked since is their affair
+        has_all = way.taken >= before.written  # later requests do not count
         exchange.way = way._replace(
             written=before.written, taken=before.written if has_all else way.taken
         )

@@ -6,15 +6,15 @@ from twisted.internet.defer import Deferred
 
 from filegrid.errors import Unavailable
 from filegrid.net.rpc.calls import Caller
-from filegrid.net.rpc.keepalive import MAX_SILENT_TURNS, TURN_SECONDS
+from filegrid.net.rpc.keepalive import KEEPALIVE_SECONDS, MAX_SILENT_INTERVALS
 from filegrid.protocol.frames import Plane, encode
 from filegrid.protocol.hello import hello_of
 from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Frame
 from tests.net.rpc import test_link
 
-TURN = TURN_SECONDS[Plane.CONTROL]
-NOTICED_SECONDS = (MAX_SILENT_TURNS + 1) * TURN
+TURN = KEEPALIVE_SECONDS[Plane.CONTROL]
+NOTICED_SECONDS = (MAX_SILENT_INTERVALS + 1) * TURN
 
 
 class Silence(test_link.LinkCase):
@@ -88,9 +88,9 @@ class Alone(test_link.BareCase):
 
     def test_own_sleep(self) -> None:
         """Time in which this end did not run is nobody's silence."""
-        self.clock.pump([TURN] * MAX_SILENT_TURNS)
+        self.clock.pump([TURN] * MAX_SILENT_INTERVALS)
         self.clock.advance(1000)
-        self.clock.pump([TURN] * (MAX_SILENT_TURNS - 1))
+        self.clock.pump([TURN] * (MAX_SILENT_INTERVALS - 1))
         self.assertTrue(self.link.alive)
         self.clock.advance(TURN)
         self.assertFalse(self.link.alive)
@@ -110,7 +110,7 @@ class Held(test_link.TransferCase):
         assert self.near.transport is not None
         self.near.transport.pauseProducing()
         sink.held = True
-        self.pass_time(10 * MAX_SILENT_TURNS * TURN_SECONDS[Plane.DATA])
+        self.pass_time(10 * MAX_SILENT_INTERVALS * KEEPALIVE_SECONDS[Plane.DATA])
         self.near.transport.resumeProducing()
         self.pass_time(1)
         self.assertEqual(sink.content, b"x" * 1000)

@@ -28,7 +28,7 @@ from filegrid.errors import (
 from filegrid.model import Address, Identity, Role
 from filegrid.net.rpc import link
 from filegrid.net.rpc.calls import Caller, Method
-from filegrid.net.rpc.dispatch import Answering
+from filegrid.net.rpc.dispatch import Dispatcher
 from filegrid.net.rpc.exchange import Exchange
 from filegrid.net.rpc.link import HELLO_SECONDS, STALL_SECONDS, Link
 from filegrid.protocol.connection import DataReceived
@@ -110,7 +110,7 @@ class LinkCase(SynchronousTestCase):
             clock=self.clock,
             hello=hello_of(ours),
             peer=peer,
-            dispatcher=partial(Answering, service=service),
+            dispatcher=partial(Dispatcher, service=service),
         )
         link.up.addErrback(lambda _: None)
         return link
@@ -342,7 +342,7 @@ class BareCase(SynchronousTestCase):
             clock=self.clock,
             hello=hello_of(HEAD),
             peer=CLIENT,
-            dispatcher=partial(Answering, service=self.service),
+            dispatcher=partial(Dispatcher, service=self.service),
         )
         self.transport = StringTransport()
         self.up = self.link.up
