@@ -1,7 +1,14 @@
 """The plain HTTPS API for files and folders, at ``/files/PATH``.
 
 =========================  =======================================================================
-==GET
+GET, HEAD a file           Return its bytes. Ranges and preconditions follow RFC 9110.
+GET, HEAD a folder         Return its listing as `filegrid ls --json` prints it, or the whole tree
+                           with ``?archive=tar`` or ``?archive=zip``.
+PUT a file                 Create or replace it once its last byte is stored. Missing parent
+                           folders are created.
+PUT a path ending in /     Create a folder.
+DELETE                     Remove a file or an empty folder, or a tree with ``?recursive=yes``.
+=========================  =======================================================================
 """
 
 from __future__ import annotations
