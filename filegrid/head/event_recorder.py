@@ -13,6 +13,7 @@ from itertools import islice
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
+from filegrid.head.plurals import plural
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.state.view import NamespaceView
@@ -99,7 +100,8 @@ class EventRecorder(Worker):
             self.record(Event.KIND_REPAIR_ENDED, "", text)
             self._begun_ms = 0
         elif not self._begun_ms and self._is_repair_due():
-            text = f"{len(deficits)} chunks have too few replicas: {self.cause()}"
+            chunks = plural(len(deficits), "chunk has", "chunks have")
+            text = f"{chunks} too few replicas: {self.cause()}"
             self.record(Event.KIND_REPAIR_BEGUN, "", text)
             self._begun_ms = self._queued[-1].at_ms
 
