@@ -13,7 +13,14 @@ from pathlib import Path
 from filegrid.config.client import DAY_SECONDS, MAX_CHUNK_BYTES, RACK, RACK_ALLOWED, Tls
 from filegrid.config.schema import fill, keys, read_toml, setting
 from filegrid.errors import InvalidRequest
-from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES, MAX_INLINE_BYTES, Address, Peer
+from filegrid.model import (
+    BLOCK_BYTES,
+    DEFAULT_CHUNK_BYTES,
+    MAX_INLINE_BYTES,
+    MAX_REPLICATION,
+    Address,
+    Peer,
+)
 
 _MIB = 1024 * 1024
 
@@ -46,7 +53,7 @@ class Grid:
         "the default number of replicas of each chunk",
         default=3,
         minimum=1,
-        maximum=10,
+        maximum=MAX_REPLICATION,
         roles=HEAD,
     )
     min_replicas: int = setting(
@@ -54,7 +61,7 @@ class Grid:
         "the write (capped at the file's replication)",
         default=2,
         minimum=1,
-        maximum=10,
+        maximum=MAX_REPLICATION,
         roles=HEAD,
     )
     trash_seconds: int = setting(

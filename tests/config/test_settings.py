@@ -130,7 +130,7 @@ class LoadTests(FolderTest):
         """A number out of range is told with the range."""
         self.assertEqual(
             self.refused("[grid]\nreplication = 0\n"),
-            "grid.replication: 0 is not allowed; give a whole number from 1 to 10",
+            "grid.replication: 0 is not allowed; give a whole number from 1 to 16",
         )
 
     def test_wrong_types(self) -> None:
@@ -287,7 +287,7 @@ class OptionsTests(FolderTest):
         self.assertEqual(
             str(error),
             'command line: grid.replication: "many" is not allowed;'
-            " give a whole number from 1 to 10",
+            " give a whole number from 1 to 16",
         )
         self.assertRaises(usage.UsageError, Head().parseOptions, ["--scrub-days", "3"])
 
