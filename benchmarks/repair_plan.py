@@ -22,8 +22,8 @@ from filegrid.head.healing.replication_plan import Work, plan
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.placement import Candidate
-from filegrid.head.servers.redundancy import Redundancy
-from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.redundancy import RedundancyTracker
+from filegrid.head.servers.registry import ServerRegistry
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Chunk, ChunkId, Digest, SessionId, unique_id
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -102,7 +102,9 @@ def plan_all(
     liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=1e9)
     for one in everybody:
         liveness.joined(one.name, 0.0)
-    redundancy = Redundancy(namespace, locations, liveness, Registry(namespace), lambda: 10.0)
+    redundancy = RedundancyTracker(
+        namespace, locations, liveness, ServerRegistry(namespace), lambda: 10.0
+    )
     redundancy.begin()
     while redundancy.step():
         pass

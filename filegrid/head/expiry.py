@@ -6,7 +6,7 @@ from twisted.logger import Logger
 
 from filegrid.config.settings import Grid
 from filegrid.errors import GridError
-from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.state.namespace import Namespace
@@ -37,7 +37,7 @@ class Expiry:
         *,
         ledger: CommitPipeline,
         capacity: Capacity,
-        collector: Collector,
+        collector: GarbageCollector,
     ) -> None:
         self._settings = settings
         self._namespace = namespace
@@ -83,5 +83,5 @@ class Expiry:
         """Return whether a chunk would not fit even after pending garbage collection."""
         wanted = self._settings.chunk_bytes, decode_scheme(self._settings.replication).replicas
         return self._capacity.is_full(*wanted) and self._capacity.is_full(
-            *wanted, self._collector.coming_bytes()
+            *wanted, self._collector.reclaimable_bytes()
         )

@@ -8,7 +8,7 @@ from filegrid.head.api.watches import WatchHandlers
 from filegrid.head.context import HeadContext
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.expiry import Expiry
-from filegrid.head.healing.extent_merger import Wholes
+from filegrid.head.healing.extent_merger import ExtentMerger
 from filegrid.head.healing.healing import Healing
 from filegrid.head.inline.cache import InlineCache
 from filegrid.head.inline.flusher import InlineFlusher
@@ -16,7 +16,7 @@ from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.connectivity import ConnectivityMonitor
 from filegrid.head.servers.internal_session import InternalSession
-from filegrid.head.servers.reachability import Reach
+from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.term import Term
 from filegrid.head.worker import Periodic, Worker
@@ -38,7 +38,7 @@ class LeaderWorkers:
         runtime, settings = head.runtime, head.settings
         namespace, fleet = head.namespace, head.fleet
         name, ends, propose = head.identity.name, head.guard.ends, term.ledger.propose
-        self.reach = Reach(runtime, fleet.roster, head.pool, name=name)
+        self.reach = ReachabilityMonitor(runtime, fleet.roster, head.pool, name=name)
         self.hearing = ConnectivityMonitor(
             runtime, head.council, fleet.roster, namespace, term.other_heads.hand_over
         )
@@ -82,7 +82,7 @@ class LeaderWorkers:
             take_back=collector.take_back,
             tell=self.recorder.record,
         )
-        self.merger = Wholes(runtime, namespace, fleet, writer, ends=ends)
+        self.merger = ExtentMerger(runtime, namespace, fleet, writer, ends=ends)
         self.flusher = InlineFlusher(
             runtime,
             settings.grid,

@@ -15,7 +15,7 @@ from filegrid.head.api.access_keys import resolve_acting_user
 from filegrid.head.context import HeadContext
 from filegrid.head.leader_handlers import LeaderHandlers
 from filegrid.head.leader_workers import LeaderWorkers
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.server import ServerRecord
 from filegrid.head.term import Term
 from filegrid.model import Epoch
 from filegrid.net.rpc.calls import Caller
@@ -157,7 +157,7 @@ class Leadership:
             for worker in self.workers.all:
                 worker.housekeep()
 
-    async def _register(self, server: Server) -> None:
+    async def _register(self, server: ServerRecord) -> None:
         known = journal.RegisterServer(
             name=server.name,
             incarnation=server.incarnation,

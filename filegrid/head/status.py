@@ -14,8 +14,8 @@ from filegrid.head.plurals import plural
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.reachability import Reach
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.reachability import ReachabilityMonitor
+from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.levels import RELEASES, Level, release_of
@@ -48,7 +48,7 @@ class StatusReport:
         other_heads: Followers,
         verdicts: HealthVerdicts,
         fleet: Fleet,
-        reach: Reach,
+        reach: ReachabilityMonitor,
         healing: Healing,
         recorder: EventRecorder,
         scheduled_backups: ScheduledBackups,
@@ -125,7 +125,7 @@ class StatusReport:
             for server in sorted(self._roster, key=lambda one: one.name)
         ]
 
-    def _reason(self, server: Server) -> str:
+    def _reason(self, server: ServerRecord) -> str:
         """Return what is wrong with a server, or "" if it is healthy."""
         if self._roster.is_gone(server.name):
             return ""  # it is not expected to return

@@ -39,8 +39,8 @@ from filegrid.errors import DiskFailed, OutdatedDisk
 from filegrid.hashing import BlockVerifier
 from filegrid.head import startup
 from filegrid.head.cluster.followers import Followers
-from filegrid.head.healing.garbage_collector import Collector
-from filegrid.head.healing.pruner import Pruning
+from filegrid.head.healing.garbage_collector import GarbageCollector
+from filegrid.head.healing.pruner import Pruner
 from filegrid.head.log import commit_pipeline as ledger
 from filegrid.head.log import replication as shipping
 from filegrid.head.log import state_executor
@@ -55,7 +55,7 @@ from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.connectivity import ConnectivityMonitor
 from filegrid.head.servers.locations import Locations
-from filegrid.head.servers.rack_spread import Spread
+from filegrid.head.servers.rack_spread import RackSpread
 from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.suspicion import Suspicion
 from filegrid.head.service import Head
@@ -309,26 +309,26 @@ def _open_uploads_collected(patch: Patch) -> None:
     """Whatever no manifest names may go, also what is about to be published."""
 
     def judge(
-        collector: Collector, chunk_ids: Sequence[ChunkId]
+        collector: GarbageCollector, chunk_ids: Sequence[ChunkId]
     ) -> tuple[list[ChunkId], list[ChunkId]]:
         records = collector._namespace.records(chunk_ids)
         return [one for one in chunk_ids if one not in records], []
 
-    patch(Collector, "_judge", judge)
+    patch(GarbageCollector, "_judge", judge)
 
 
 def _not_read_back(patch: Patch) -> None:
     """Replicas that are too many go without a look at those that stay."""
 
-    async def read_back(pruning: Pruning, name: str, chunk: object) -> bool:
+    async def read_back(pruning: Pruner, name: str, chunk: object) -> bool:
         return True
 
-    patch(Pruning, "_read_back", read_back)
+    patch(Pruner, "_read_back", read_back)
 
 
 def _racks_forgotten(patch: Patch) -> None:
     """What came to be in one rack stays there."""
-    patch(Spread, "lacks", lambda *_: False)
+    patch(RackSpread, "lacks", lambda *_: False)
 
 
 def _only_one_way(patch: Patch) -> None:

@@ -7,10 +7,10 @@ from filegrid.config.settings import Grid
 from filegrid.errors import GridError, NoSpace, Unavailable
 from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.tickets import TicketIssuer
-from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.placement import along, place
-from filegrid.head.servers.reachability import Reach
+from filegrid.head.servers.placement import pipeline_order, place
+from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.state.namespace import Namespace
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.model import CLIENTS, Right, SessionId, unique_id
@@ -32,8 +32,8 @@ class AllocationHandlers:
         *,
         namespace: Namespace,
         fleet: Fleet,
-        reach: Reach,
-        collector: Collector,
+        reach: ReachabilityMonitor,
+        collector: GarbageCollector,
         tickets: TicketIssuer,
     ) -> None:
         self._runtime = runtime
@@ -73,7 +73,7 @@ class AllocationHandlers:
                 random=self._runtime.random,
                 exclude=exclude,
             )
-            chosen = along(chosen, request.rack, self._roster.racks())
+            chosen = pipeline_order(chosen, request.rack, self._roster.racks())
             # Suspect servers are a last resort, and go at the end of the pipeline.
             chosen += place(
                 suspects,

@@ -7,7 +7,7 @@ from twisted.logger import Logger
 from filegrid.errors import Busy
 from filegrid.head.api.caller import describe_caller
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.reachability import Reach
+from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.model import CLIENTS, ChunkId
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import chunk_pb2, frame_pb2, head_pb2
@@ -26,7 +26,7 @@ _log = Logger()
 class FailureReportHandlers:
     """Investigates failure reports on the leader."""
 
-    def __init__(self, fleet: Fleet, reach: Reach) -> None:
+    def __init__(self, fleet: Fleet, reach: ReachabilityMonitor) -> None:
         self._roster = fleet.roster
         self._locations = fleet.locations
         self._redundancy = fleet.redundancy

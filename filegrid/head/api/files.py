@@ -14,7 +14,7 @@ from filegrid.errors import Busy, GridError, InvalidRequest, from_fault, to_faul
 from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.frame_limit import truncate_to_frame
 from filegrid.head.api.manifests import MAX_PLACED, Manifests
-from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.state.authorized_view import AuthorizedView
@@ -63,7 +63,7 @@ class FileHandlers:
         *,
         namespace: Namespace,
         fleet: Fleet,
-        collector: Collector,
+        collector: GarbageCollector,
         propose: Callable[[Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]],
         status: Callable[[], head_pb2.Status],
         manifests: Manifests,

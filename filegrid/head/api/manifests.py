@@ -9,7 +9,7 @@ from filegrid.errors import Busy, GridError, InvalidRequest, to_fault
 from filegrid.head.api.caller import asker_of
 from filegrid.head.api.frame_limit import MAX_LIST_BYTES
 from filegrid.head.api.tickets import TicketIssuer
-from filegrid.head.healing.extent_merger import Wholes
+from filegrid.head.healing.extent_merger import ExtentMerger
 from filegrid.head.inline.cache import InlineCache
 from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.servers.fleet import Fleet
@@ -48,7 +48,7 @@ class Manifests:
         namespace: Namespace,
         fleet: Fleet,
         *,
-        wholes: Wholes,
+        wholes: ExtentMerger,
         settling: InlineFlusher,
         hot: InlineCache,
         tickets: TicketIssuer,
@@ -200,7 +200,7 @@ class Manifests:
                 server=name,
                 address=self._roster[name].address,
                 rack=self._roster[name].rack,
-                state=_REPLICA_STATE[self._roster.state_told(name)],
+                state=_REPLICA_STATE[self._roster.displayed_state(name)],
             )
             for name in self._locations.holders(chunk)
         ]

@@ -106,7 +106,7 @@ class OperatorHandlers:
 
     @answers(OPERATORS, wire.RepairNow)
     async def _repair_now(self, caller: Caller, request: Message) -> frame_pb2.Done:
-        self._roster.wait_for_nobody()
+        self._roster.stop_waiting()
         return frame_pb2.Done()
 
     @answers(OPERATORS, wire.StartBalance)

@@ -1,1 +1,1 @@
-"""What the leading head has done about it: copies made, moved and taken away."""
+"""The leader's replica maintenance: re-replication, rebalancing, draining, garbage collection."""

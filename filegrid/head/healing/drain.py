@@ -1,12 +1,12 @@
-"""Chunk servers that are to leave: what still holds them, and when they are safe to switch off.
+"""Drain chunk servers, and determine when they are safe to switch off.
 
-That a server is to leave is logged, and so outlives leaders. From then on it gets no new chunks,
-and its replicas do not count any more as those that stay: what has too few without it is copied as
-in any repair, and the server is one of those that can be read from. It is drained, which is logged
-too, once nothing is there that is not elsewhere as often as its file wants. Where another server is
-suspect, nobody knows whether what it has is still elsewhere: none is drained before that one is
-back, or is dead and replaced. A dead server can be drained as well: that says that it is not
-expected back, once nothing is missing that it may have.
+A drain is logged, so it survives a change of leader. A draining server gets no new chunks, and its
+replicas stop counting. Ordinary repair then copies its chunks elsewhere, and may read them from it.
+The server is logged as drained once all its chunks are fully replicated elsewhere.
+
+No drain completes while another server is suspect, because that server's replicas may be lost. It
+must first return, or be declared dead and its chunks repaired. A dead server can be drained too,
+which marks it as not expected back once no chunk that it may hold is under-replicated.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from filegrid.errors import GridError
 from filegrid.head.servers.deficits import DrainBacklog
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.roster import Tell
+from filegrid.head.servers.roster import RecordEvent
 from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
@@ -32,18 +32,19 @@ from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime
 
 QUIET_SECONDS = 5.0
-"""So long nothing must have been there that is not elsewhere: uploads were told of the server
-before it was to leave, and their next chunks may be on their way."""
+"""How long a server must stay unneeded before it is drained. Uploads that were allocated to it
+before the drain may still send chunks.
+"""
 
 MAX_UPLOADS = 1000
-"""Chunks of open uploads that are counted; more make no difference."""
+"""The limit up to which the chunks of open uploads are counted."""
 
 SCAN_PAGE = 256
 
-COUNTED_SECONDS = 60.0
-"""For so long a count that was broken off is gone on with: who asked asks again by then."""
+RESUME_SECONDS = 60.0
+"""How long an interrupted count is kept for the client's retry to resume."""
 
-_TOLD = {
+_EVENT_KINDS = {
     Standing.DRAINING: Event.KIND_DRAINING,
     Standing.DRAINED: Event.KIND_DRAINED,
     Standing.SERVING: Event.KIND_STAYS,
@@ -53,11 +54,11 @@ _log = Logger()
 
 
 @dataclass(slots=True, kw_only=True)
-class Left:
-    """What is on a server and not elsewhere yet.
+class DrainRemainder:
+    """The data on a server that is not yet fully replicated elsewhere.
 
-    :ivar uploads: chunks of uploads that are under way, sealed or still being written.
-    :ivar wanting: of the chunks, the most replicas that one wants.
+    :ivar uploads: the number of chunks of unfinished uploads, sealed or still being written.
+    :ivar wanting: the highest replication factor among the chunks.
     """
 
     chunks: int = 0
@@ -68,23 +69,24 @@ class Left:
 
 
 @dataclass(slots=True, kw_only=True)
-class Count:
-    """How far a server's chunks were looked at, for who asked what would be left there.
+class DrainCount:
+    """The progress of a resumable count of the chunks that still depend on a server.
 
-    :ivar gone: the servers that do not count; :ivar after: the chunk behind which it goes on.
+    :ivar gone: the servers whose replicas do not count.
+    :ivar after: the chunk id after which the count resumes.
     """
 
     gone: frozenset[str]
-    found: Left = field(default_factory=Left)
+    found: DrainRemainder = field(default_factory=DrainRemainder)
     after: bytes | None = b""
     latest_at: float = 0.0
 
 
-class Drain(Worker):
-    """Looks after the servers that are to leave, for a leader.
+class Drainer(Worker):
+    """Tracks draining servers during one term.
 
     :param propose: commits a command.
-    :param tell: notes what comes to pass.
+    :param tell: records an event.
     """
 
     def __init__(
@@ -94,7 +96,7 @@ class Drain(Worker):
         namespace: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
-        tell: Tell,
+        tell: RecordEvent,
     ) -> None:
         self._runtime = runtime
         self._roster = fleet.roster
@@ -104,29 +106,29 @@ class Drain(Worker):
         self._registry = fleet.registry
         self._namespace = namespace
         self._propose = propose
-        self._tell = tell
+        self._record_event = tell
         self._empty_since: dict[str, float] = {}
-        self._counts: dict[str, Count] = {}  # that were broken off, by the server
-        self._changes = Tasks("a change of a server's standing")
+        self._counts: dict[str, DrainCount] = {}  # interrupted counts, by server
+        self._changes = Tasks("changing a server's drain state")
 
     async def stop(self) -> None:
         await self._changes.stop()
 
     def state(self, name: str) -> str:
-        """As status shows it: of a server that cannot be reached, that comes first."""
+        """Return the state that the status shows. Being unreachable overrides draining."""
         standing = self._registry.standing(name)
         if self._roster.is_gone(name):
-            return "drained"  # and was switched off
+            return "drained"  # and already switched off
         if standing is Standing.DRAINED and not (self._is_needed(name) or self._suspects()):
-            return "drained"  # and may be
+            return "drained"  # and safe to switch off
         if standing is not Standing.SERVING and self._roster.state(name) is State.LIVE:
             return "draining"
-        return self._roster.state_told(name).value
+        return self._roster.displayed_state(name).value
 
     async def order(self, names: Sequence[str], command: journal.Command, *, undo: bool) -> None:
-        """Log that servers are to leave, or to stay after all.
+        """Log the start of a drain, or its cancellation if `undo` is set.
 
-        :param command: by which to do it; it says who wants that.
+        :param command: the command to fill in, which already names the requester.
         """
         wanted = Standing.SERVING if undo else Standing.DRAINING
         changing = [
@@ -142,12 +144,12 @@ class Drain(Worker):
         command.set_standing.CopyFrom(change)
         await self._propose(command)
         for name in changing:
-            self._tell(_TOLD[standing], name, "")
+            self._record_event(_EVENT_KINDS[standing], name, "")
 
-    # Whether it is over.
+    # Detecting completion.
 
     def housekeep(self) -> None:
-        """Log what has become true of servers that are leaving."""
+        """Log servers as drained, or as draining again, when their state changes."""
         now = self._runtime.clock.seconds()
         leaving = [
             name
@@ -155,8 +157,8 @@ class Drain(Worker):
             if self._roster.state(name) is not State.SUSPECT and not self._roster.is_gone(name)
         ]
         needed = {name: self._is_needed(name) for name in leaving}
-        # While files are written there is often something that was not looked at yet. That says
-        # nothing: what came to a server meanwhile is there at the next look.
+        # While files are being written, some chunks are often unevaluated. That does not reset the
+        # quiet period: any chunk that reached the server shows up in the next evaluation.
         self._empty_since = {
             name: self._empty_since.get(name, now)
             for name in leaving
@@ -167,20 +169,20 @@ class Drain(Worker):
         for name in leaving:
             drained = self._registry.standing(name) is Standing.DRAINED
             if drained and needed[name]:
-                self._changes.begin(self._note(name, Standing.DRAINING))
+                self._changes.begin(self._record_standing(name, Standing.DRAINING))
             is_quiet = now - self._empty_since.get(name, now) >= QUIET_SECONDS
             if not drained and needed[name] is False and is_quiet and not self._suspects():
-                self._changes.begin(self._note(name, Standing.DRAINED))
+                self._changes.begin(self._record_standing(name, Standing.DRAINED))
 
-    async def _note(self, name: str, standing: Standing) -> None:
+    async def _record_standing(self, name: str, standing: Standing) -> None:
         try:
             await self._set([name], standing, journal.Command())
             _log.info("{name} is {standing}", name=name, standing=standing.name.lower())
         except GridError as error:
-            _log.warn("what {name} is was not logged: {error}", name=name, error=error)
+            _log.warn("could not record the drain state of {name}: {error}", name=name, error=error)
 
     def _suspects(self) -> list[str]:
-        """Servers that are to stay, and may have gone with all that they have."""
+        """Return the suspect servers that are not being drained, whose replicas may be lost."""
         return [
             one.name
             for one in self._roster
@@ -189,12 +191,14 @@ class Drain(Worker):
         ]
 
     def _is_needed(self, name: str) -> bool | None:
-        """Whether anything would be lost, or have fewer replicas than wanted, if it were switched
-        off, or if it never came back; None where not all has been looked at just now."""
+        """Return whether losing this server would lose data or leave chunks under-replicated.
+
+        Return None if some chunks have not been evaluated yet.
+        """
         if not (self._roster.complete and self._redundancy.settled):
             return None
         if self._roster.state(name) is State.DEAD:
-            # This head may never have heard what a dead server holds: all that is missing may be.
+            # This head may not know what a dead server held, so any deficit may be on it.
             holds_more = bool(self._redundancy.deficits)
         else:
             holds_more = self._roster[name].load.writers > 0 or any(
@@ -202,8 +206,8 @@ class Drain(Worker):
             )
         return holds_more or self._uploads(name, most=1) > 0
 
-    def waiting(self, name: str) -> Left:
-        """What waits to be made elsewhere, of what was looked at, and what is in the way."""
+    def waiting(self, name: str) -> DrainRemainder:
+        """Return a server's remaining work and blockers, from the chunks evaluated so far."""
         found = self._open(name)
         for one in self._held(name):
             found.chunks += one.chunks
@@ -212,29 +216,31 @@ class Drain(Worker):
         found.blockers = self._blockers(name, {*self._registry.leaving}, found)
         return found
 
-    def _open(self, name: str) -> Left:
+    def _open(self, name: str) -> DrainRemainder:
         writers = self._roster[name].load.writers
-        return Left(uploads=self._uploads(name, most=MAX_UPLOADS) + writers)
+        return DrainRemainder(uploads=self._uploads(name, most=MAX_UPLOADS) + writers)
 
     def _held(self, name: str) -> tuple[DrainBacklog, DrainBacklog]:
-        """What is on a server that leaves, and not elsewhere as often as wanted."""
+        """Return the totals of a draining server's chunks that need more replicas elsewhere."""
         return self._redundancy.moves.held(name), self._redundancy.deficits.held(name)
 
     def _uploads(self, name: str, *, most: int) -> int:
-        """Sealed chunks of uploads that are under way."""
-        under_way = self._namespace.publishable(self._redundancy.unpublished)
-        here = (one for one in under_way if name in self._locations.reporters(one))
+        """Count the server's sealed chunks that belong to unfinished uploads, up to `most`."""
+        in_flight = self._namespace.publishable(self._redundancy.unpublished)
+        here = (one for one in in_flight if name in self._locations.reporters(one))
         return sum(1 for _ in islice(here, most))
 
-    # What is left to do.
+    # Estimating the remaining work.
 
-    async def left(self, names: Sequence[str]) -> list[Left]:
-        """What would still be on each of these servers alone, or is, if they all left, and what is
-        in the way. Looks at all that is there, a page at a time; where that takes longer than a
-        client waits for one answer, its next try goes on from there."""
+    async def left(self, names: Sequence[str]) -> list[DrainRemainder]:
+        """Return the remaining work and blockers for each server, if all of them were drained.
+
+        This scans all their chunks page by page. If the client times out, its retry resumes the
+        scan.
+        """
         self._redundancy.look(at_all=True)
         gone = frozenset((*names, *self._registry.leaving))
-        counts = {name: self._begun(name, gone) for name in names}
+        counts = {name: self._resume_count(name, gone) for name in names}
         try:
             for name, count in counts.items():
                 while count.after is not None:
@@ -251,14 +257,14 @@ class Drain(Worker):
             count.found.blockers = self._blockers(name, gone, count.found)
         return [counts[name].found for name in names]
 
-    def _begun(self, name: str, gone: frozenset[str]) -> Count:
-        """The count that was broken off a moment ago, or a new one."""
+    def _resume_count(self, name: str, gone: frozenset[str]) -> DrainCount:
+        """Return the recently interrupted count for this server, or a new one."""
         count, now = self._counts.pop(name, None), self._runtime.clock.seconds()
-        if count is None or count.gone != gone or now - count.latest_at > COUNTED_SECONDS:
-            return Count(gone=gone)
+        if count is None or count.gone != gone or now - count.latest_at > RESUME_SECONDS:
+            return DrainCount(gone=gone)
         return count
 
-    def _count(self, ids: Sequence[ChunkId], gone: frozenset[str], found: Left) -> None:
+    def _count(self, ids: Sequence[ChunkId], gone: frozenset[str], found: DrainRemainder) -> None:
         for record in self._namespace.records(ids).values():
             if record.released_ms is not None:
                 continue
@@ -272,31 +278,35 @@ class Drain(Worker):
                 found.chunks += 1
                 found.bytes += record.chunk.length
 
-    def _blockers(self, name: str, gone: Set[str], found: Left) -> list[str]:
-        """What keeps it from ever being drained, as things are; what takes only time is none."""
+    def _blockers(self, name: str, gone: Set[str], found: DrainRemainder) -> list[str]:
+        """Return the conditions that prevent the drain from completing, other than copy time."""
         blockers = []
         state, missing = self._roster.state(name), len(self._redundancy.deficits)
         if state is State.SUSPECT:
-            blockers.append("it is suspect: nothing can be read from it")
+            blockers.append("the server is suspect, so its chunks cannot be read")
         elif state is State.DEAD and missing:
-            blockers.append(f"it is dead, and {missing} chunks lack replicas that it may have")
+            blockers.append(
+                "the server is dead and may hold replicas of "
+                f"{plural(missing, 'under-replicated chunk')}"
+            )
         if suspects := [one for one in self._suspects() if one not in gone]:
             names = ", ".join(suspects)
-            blockers.append(f"others are suspect, and may have gone with their replicas: {names}")
+            blockers.append(f"other servers are suspect, and their replicas may be lost: {names}")
         staying = [one for one in self._capacity.candidates() if one.name not in gone]
         if found.chunks and len(staying) < found.wanting:
             blockers.append(
-                f"{len(staying)} servers would stay, and its chunks want {found.wanting} replicas"
+                f"only {plural(len(staying), 'server')} would remain, but its chunks need "
+                f"{plural(found.wanting, 'replica')}"
             )
-        room = sum(one.free_bytes for one in staying)
-        if found.bytes > room:
+        free_bytes_left = sum(one.free_bytes for one in staying)
+        if found.bytes > free_bytes_left:
             blockers.append(
-                f"{found.bytes} bytes have to go elsewhere, and the servers that stay have room"
-                f" for {room}"
+                f"{found.bytes} bytes must be moved, but the remaining servers have only "
+                f"{free_bytes_left} bytes free"
             )
         if found.uploads:
             blockers.append(
-                f"{found.uploads} chunks there are of uploads that are not finished: they are"
-                " waited for, those of a client that died for 10 minutes"
+                f"the server holds {plural(found.uploads, 'chunk')} of unfinished uploads, which "
+                "must complete or, if the client has died, expire after 10 minutes"
             )
         return blockers

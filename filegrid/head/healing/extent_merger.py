@@ -1,13 +1,12 @@
-"""Making chunks of files whole again that appends have left in parts.
+"""Merge the extents that appends leave behind into whole chunks.
 
-Two reasons there are. Once an append has gone beyond a chunk, that chunk does not change any more,
-and one chunk is cheaper to find, to read and to repair than a dozen. And clients of the first
-release know nothing of parts: they are told to wait for a moment when they open such a file, and
-find it whole then. A file that they read keeps whole chunks for an hour, so that one that is being
-appended to all the time does not keep them waiting for ever.
+There are two reasons to merge. Once an append has moved past a chunk, that chunk never changes
+again, and one chunk is cheaper to locate, read and repair than a dozen extents. Also, 0.1.0 clients
+cannot read extents, so they are asked to retry while the file is merged. That file is then kept
+free of extents for an hour, so that continuous appends cannot starve them.
 
-All of this is soft state of one leader. What is forgotten with it stays in parts, which does no
-harm, until somebody asks for it.
+All of this is soft state of one leader. Chunks that a new leader does not know about simply stay in
+extents until a client needs them merged.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from filegrid.errors import Cancelled, ContentCollected, GridError, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.internal_session import InternalSession
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import Level, supported_level
@@ -36,26 +35,28 @@ from filegrid.protocol.wire.chunk_pb2 import Assemble, Hop, WriteChunk, Written
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
 
-MAX_WAITING = 1000
-"""Contents; of what is left out old clients remind us."""
+MAX_QUEUED = 1000
+"""The maximum number of queued merges. If one is dropped, the waiting client asks again."""
 
 PAGE_CHUNKS = 1000
 
-KEPT_WHOLE_SECONDS = 3600.0
-"""How long a file stays as those like it who last opened it without knowing of parts."""
+KEEP_MERGED_SECONDS = 3600.0
+"""How long a file is kept free of extents after a 0.1.0 client, which cannot read them, has opened
+it.
+"""
 
-MAX_KEPT_WHOLE = 10_000
+MAX_KEPT_MERGED = 10_000
 
 ASSEMBLE_SECONDS = 120.0
-"""For one chunk; a server that takes longer is given up."""
+"""The timeout for a server to merge one chunk."""
 
 _log = Logger()
 
 
-class Wholes(Worker):
-    """One leader's.
+class ExtentMerger(Worker):
+    """Merges extents during one term.
 
-    :param ends: asked what the work failed with: it reads the state.
+    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
     """
 
     def __init__(
@@ -72,38 +73,38 @@ class Wholes(Worker):
         self._roster = fleet.roster
         self._locations = fleet.locations
         self._writer = writer
-        self._waiting: OrderedDict[_Range, None] = OrderedDict()
-        self._kept_whole: LruCache[str, float] = LruCache(MAX_KEPT_WHOLE)
-        self._able_link: Link | None = None  # of a server that was able when it was looked for
-        self._tasks = Tasks("making chunks whole", ends)
+        self._queue: OrderedDict[_Range, None] = OrderedDict()
+        self._kept_merged: LruCache[str, float] = LruCache(MAX_KEPT_MERGED)
+        self._capable_link: Link | None = None  # cached link to a server that can merge
+        self._tasks = Tasks("merging extents", ends)
 
     async def stop(self) -> None:
-        self._waiting.clear()
+        self._queue.clear()
         await self._tasks.stop()
 
     def need(self, content_id: bytes) -> None:
-        """Somebody who does not know of parts wants to read this, and waits."""
+        """Merge a file urgently, because a client that cannot read extents is waiting for it."""
         path = self._namespace.path_of(content_id)
-        self._kept_whole.put(path, self._runtime.clock.seconds() + KEPT_WHOLE_SECONDS)
+        self._kept_merged.put(path, self._runtime.clock.seconds() + KEEP_MERGED_SECONDS)
         self._add(_Range(content_id, 0, None))
 
     def takes_parts(self, path: str) -> bool:
-        """Whether an append to this file may leave parts now."""
-        until = self._kept_whole.peek(path)
+        """Return whether an append to this file may create extents now."""
+        until = self._kept_merged.peek(path)
         if until is not None and until > self._runtime.clock.seconds():
             return False
-        if self._able_link is None or not self._able_link.alive:
-            self._able_link = next((server.link for server in self._able()), None)
-        return self._able_link is not None
+        if self._capable_link is None or not self._capable_link.alive:
+            self._capable_link = next((server.link for server in self._capable_servers()), None)
+        return self._capable_link is not None
 
-    def _able(self) -> Iterator[Server]:
-        """Chunk servers that can put parts together; those of the first release cannot."""
+    def _capable_servers(self) -> Iterator[ServerRecord]:
+        """Yield the connected chunk servers that can merge extents, which 0.1.0 servers cannot."""
         for server in self._roster:
             if server.link is not None and supported_level(server.link.peer_hello) >= Level.PARTS:
                 yield server
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """See which chunks are as long as they can be, and so will not change any more."""
+        """Queue the chunks that an append has filled, and that therefore no longer change."""
         for entry, outcome in zip(entries, outcomes, strict=True):
             publish = entry.command.publish
             if not publish.kept_bytes or not outcome.HasField("node"):
@@ -113,28 +114,28 @@ class Wholes(Worker):
                 self._add(_Range(publish.content_id, index, index + 1, publish.added.id))
 
     def _add(self, chunks: _Range) -> None:
-        self._waiting[chunks] = None
-        if chunks.end is None:  # somebody waits
-            self._waiting.move_to_end(chunks, last=False)
-        if len(self._waiting) > MAX_WAITING:
-            self._waiting.popitem()
+        self._queue[chunks] = None
+        if chunks.end is None:  # a client is waiting
+            self._queue.move_to_end(chunks, last=False)
+        if len(self._queue) > MAX_QUEUED:
+            self._queue.popitem()
         if not len(self._tasks):
             self._tasks.begin(self._work())
 
     async def _work(self) -> None:
         try:
-            deposit = await self._writer.open_session()
-            while self._waiting:
-                chunks, _ = self._waiting.popitem(last=False)
-                await self._make_whole(deposit, self._as_now(chunks))
-            await deposit.close()
+            session = await self._writer.open_session()
+            while self._queue:
+                chunks, _ = self._queue.popitem(last=False)
+                await self._merge(session, self._locate(chunks))
+            await session.close()
         except Cancelled:
             return  # the term has ended
-        except GridError as error:  # whoever waits asks again
-            _log.warn("chunks stay in parts: {error}", error=error)
+        except GridError as error:  # a waiting client will ask again
+            _log.warn("could not merge extents: {error}", error=error)
 
-    def _as_now(self, chunks: _Range) -> _Range:
-        """Where they are: a file that is appended to all the time has had other versions since."""
+    def _locate(self, chunks: _Range) -> _Range:
+        """Locate the chunk in the file's current version, which later appends may have replaced."""
         if not chunks.last_part:
             return chunks
         found = self._namespace.records([chunks.last_part]).get(ChunkId(chunks.last_part))
@@ -143,7 +144,7 @@ class Wholes(Worker):
         index = found.chunk_index
         return chunks._replace(content_id=found.content_id, first=index, end=index + 1)
 
-    async def _make_whole(self, deposit: InternalSession, chunks: _Range) -> None:
+    async def _merge(self, session: InternalSession, chunks: _Range) -> None:
         first, more = chunks.first, True
         while more and (chunks.end is None or first < chunks.end):
             limit = PAGE_CHUNKS if chunks.end is None else chunks.end - first
@@ -153,15 +154,15 @@ class Wholes(Worker):
                 return
             for index, chunk in enumerate(page, first):
                 if chunk.layout is ChunkLayout.EXTENTS:
-                    await self._replace(deposit, chunks.content_id, index, chunk)
+                    await self._replace(session, chunks.content_id, index, chunk)
             first += len(page)
 
     async def _replace(
-        self, deposit: InternalSession, content_id: bytes, index: int, chunk: Chunk
+        self, session: InternalSession, content_id: bytes, index: int, chunk: Chunk
     ) -> None:
-        """Store the chunk as one, and have the namespace name that.
+        """Write the merged chunk, and replace the extents with it in the namespace.
 
-        :raises GridError: why it could not be done.
+        :raises GridError: if either step fails.
         """
         last = chunk.parts[-1].chunk.id
         found = self._namespace.records([last]).get(last)
@@ -172,20 +173,20 @@ class Wholes(Worker):
         for part in chunk.parts:  # later versions may refer to these extents while they exist
             origin.before.add(start=part.start, chunk_id=part.chunk.id)
         send = partial(self._assemble, chunk)
-        merged = await self._writer.write(deposit, whole.scheme, origin, chunk.length, send)
+        merged = await self._writer.write(session, whole.scheme, origin, chunk.length, send)
         change = journal.MakeWhole(last_part=last, index=index, chunk=merged.to_wire())
-        await deposit.change(journal.Command(make_whole=change))
+        await session.change(journal.Command(make_whole=change))
 
     async def _assemble(
         self, chunk: Chunk, first: Hop, write: WriteChunk
     ) -> tuple[Written, Digest]:
         """Have a server, preferably one in the pipeline, read the extents and write the chunk."""
-        able = [*self._able()]
-        if not able:
+        capable = [*self._capable_servers()]
+        if not capable:
             raise Unavailable("no chunk server supports merging extents")
         names = [one.server for one in (first, *write.next)]
         server = min(
-            able, key=lambda one: names.index(one.name) if one.name in names else len(names)
+            capable, key=lambda one: names.index(one.name) if one.name in names else len(names)
         )
         order = Assemble(
             order=self._roster.order(server), first=first, write=write, pieces=self._pieces(chunk)
@@ -213,9 +214,10 @@ class Wholes(Worker):
 
 
 class _Range(NamedTuple):
-    """Chunks of a content, from `first` on to before `end` or to the last.
+    """The chunks of one content from `first` up to `end`, or to the last if `end` is None.
 
-    :ivar last_part: of a single chunk, by which it is found in other contents.
+    :ivar last_part: for a single chunk, the id of its last extent, which locates it in later
+        versions.
     """
 
     content_id: bytes

@@ -1,4 +1,4 @@
-"""What if: the state of all chunks as it would be if some chunk servers were down."""
+"""Forecast the effect on all chunks if some chunk servers went down."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 from filegrid.config.settings import Settings
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.repair_delay import is_mass
+from filegrid.head.servers.repair_delay import is_mass_failure
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import NamespaceView
 from filegrid.model import ContentId
@@ -16,22 +16,28 @@ from filegrid.runtime import Runtime
 
 SCAN_PAGE = 256
 CHUNKS_PER_ANSWER = 8192
-"""Looked at for one answer: some tenths of a second, with everybody else in between."""
+"""The number of chunks examined per response, in a few tenths of a second shared with other
+work.
+"""
 
 FILES_PER_ANSWER = 8192
-"""Named in one answer, and those of one chunk more: it has to fit into a frame."""
+"""The number of files at which a response ends after the current chunk, so that it fits in a
+frame.
+"""
 
 PATH_BYTES_PER_ANSWER = 1024 * 1024
-"""Likewise: a file may have a path of 4 KiB, and a chunk be in hundreds of files."""
+"""The total path size at which a response ends. A path may be 4 KiB long, and hundreds of files may
+share a chunk.
+"""
 
-TURN_SECONDS = 0.02
-"""In one go: there may be hundreds of copies of each file, which are looked up with each chunk."""
+SLICE_SECONDS = 0.02
+"""The time after which the scan yields. Each chunk may need hundreds of file copies looked up."""
 
 _MIB = 1024 * 1024
 
 
-class Forecasts:
-    """Answers "what if", for a leader; nothing is changed."""
+class Forecaster:
+    """Answers the leader's what-if requests, without changing anything."""
 
     def __init__(
         self, runtime: Runtime, settings: Settings, fleet: Fleet, namespace: NamespaceView
@@ -45,9 +51,9 @@ class Forecasts:
         self._namespace = namespace
 
     async def make(self, targets: Sequence[str], after: bytes) -> wire.Forecast:
-        """Of the next chunks.
+        """Return the forecast for the next page of chunks.
 
-        :raises InvalidRequest: where a target means nobody.
+        :raises InvalidRequest: if a target matches no server.
         """
         down = self._registry.select(targets)
         answer = self._of_servers(down)
@@ -68,7 +74,7 @@ class Forecasts:
                 if is_full():
                     more = True
                     break
-                if clock.seconds() - begun_at > TURN_SECONDS:
+                if clock.seconds() - begun_at > SLICE_SECONDS:
                     await self._runtime.sleep(0)
                     begun_at = clock.seconds()
             await self._runtime.sleep(0)
@@ -84,14 +90,16 @@ class Forecasts:
             if self._roster.state(one.name) is not State.DEAD
         }
         gone = [name for name in down if name in racks]
-        restraint = self._settings.repair.restraint_seconds if is_mass(gone, racks) else 0.0
+        repair_delay = (
+            self._settings.repair.restraint_seconds if is_mass_failure(gone, racks) else 0.0
+        )
         return wire.Forecast(
             servers=down,
             servers_left=len(left),
             min_replicas=self._settings.grid.min_replicas,
             bytes_per_second=round(self._settings.repair.mib_per_second * _MIB * len(left)),
             free_bytes=sum(one.free_bytes for one in left),
-            wait_seconds=self._settings.chunk.dead_seconds + restraint,
+            wait_seconds=self._settings.chunk.dead_seconds + repair_delay,
             locations_incomplete=not self._roster.complete,
         )
 
@@ -102,7 +110,7 @@ class Forecasts:
         answer: wire.Forecast,
         files: dict[ContentId, wire.AffectedFile],
     ) -> int:
-        """Returns how many bytes the paths have that it added."""
+        """Add one chunk to the forecast, and return the size in bytes of the file entries added."""
         chunk = record.chunk
         holders = [
             name

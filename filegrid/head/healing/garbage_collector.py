@@ -1,9 +1,8 @@
-"""Taking away what nothing refers to: after a grace, after a second look, and never on a guess.
+"""Garbage collection: delete unreferenced chunks after a grace period and a second check.
 
-A chunk goes only where committed state shows that no later command can refer to it (R14): it was
-released by a logged removal, or its session has ended, or has said in the log that the upload has
-ended, without publishing it. A chunk of a session that this history never opened is not ours to
-judge, and stays.
+A chunk is deleted only if committed state proves that no later command can refer to it (R14).
+Either a logged removal released it, or its session or upload ended without publishing it. Chunks
+from a session that this log never opened are kept.
 """
 
 from __future__ import annotations
@@ -20,8 +19,8 @@ from twisted.logger import Logger
 from filegrid.errors import GridError
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.redundancy import Stray
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.redundancy import UnreferencedChunk
+from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.schema import MAX_INTEGER
 from filegrid.head.state.sessions import lineage_of
 from filegrid.head.state.view import NamespaceView
@@ -33,31 +32,34 @@ from filegrid.protocol.wire import frame_pb2, head_pb2
 from filegrid.runtime import Runtime
 
 CHUNKS_PER_ORDER = 256
-CHUNKS_PER_TURN = 400
-"""Ten times a second: some ten milliseconds of a head's time, and a hundred where many processes
-want the core (R5)."""
+CHUNKS_PER_TICK = 400
+"""The number of chunks checked per tick, ten times a second. That takes about 10 ms, or 100 ms on
+an overloaded core (R5).
+"""
 
 FIRST_COPIED = 1024
-"""Strays, to see which of them are old enough; then four times as many."""
+"""The initial number of chunks copied to find those past their grace period. It grows fourfold."""
 
-COUNTED_CHUNKS = 4096
-"""Of those that are to go: more say nothing new."""
+SAMPLE_CHUNKS = 4096
+"""The sample size for estimates of the space that will be reclaimed."""
 
 DISCARD_SECONDS = 60.0
 
 MAX_UNEXPLAINED_FRACTION = 0.05
 MAX_UNEXPLAINED = 1000
-"""More chunks than both, unpublished and of ended sessions at once, wait for a person (R14)."""
+"""If the unpublished chunks of ended sessions exceed both limits, they are kept until an operator
+confirms their deletion (R14).
+"""
 
 _log = Logger()
 
 
-class Collector(Worker):
-    """Removes strays from the chunk servers.
+class GarbageCollector(Worker):
+    """Deletes unreferenced chunks from the chunk servers.
 
-    :param grace_seconds: how long a chunk must have been a stray, in this head's own running time.
+    :param grace_seconds: how long a chunk must be unreferenced, in this head's own running time.
     :param forget: logs that released chunks are gone from all servers.
-    :ivar held_back: how many strays wait for a person.
+    :ivar held_back: the number of chunks that wait for an operator's confirmation.
     """
 
     def __init__(
@@ -77,43 +79,48 @@ class Collector(Worker):
         self._namespace = namespace
         self._grace_seconds = grace_seconds
         self._forget = forget
-        self._let_go_until = -math.inf
+        self._confirmed_until = -math.inf
         self._ordered: set[ChunkId] = set()
-        self._left: deque[ChunkId] = deque()  # to be looked at in this round
-        self._unexplained: list[ChunkId] = []  # found in it
-        self._orders = Tasks("a removal order")
+        self._left: deque[ChunkId] = deque()  # not yet checked in this pass
+        self._unexplained: list[ChunkId] = []  # found during this pass
+        self._orders = Tasks("deleting unreferenced chunks")
 
     async def stop(self) -> None:
         await self._orders.stop()
 
     def tick(self) -> None:
-        """Order the removal of what has been a stray for the grace and still is one.
+        """Delete the chunks that have stayed unreferenced for the grace period.
 
-        Not before every holder has reported to this leader (R17). There may be many that have to
-        stay, as of a long upload: each turn looks at some, and a round goes through all.
+        Nothing is deleted until every server has reported to this leader (R17). Many chunks may
+        have to stay, such as those of a long upload, so one pass over them is spread across many
+        ticks.
         """
         if not self._roster.complete or not self._redundancy.settled:
             return
         if not self._left:
-            self._left = deque(self._ripe())
-        explained, unexplained = self._judge(
-            [self._left.popleft() for _ in range(min(len(self._left), CHUNKS_PER_TURN))]
+            self._left = deque(self._past_grace())
+        explained, unexplained = self._recheck(
+            [self._left.popleft() for _ in range(min(len(self._left), CHUNKS_PER_TICK))]
         )
         self._discard(explained)
         self._unexplained += unexplained
-        if not self._left:  # all were counted
+        if not self._left:  # the pass is complete
             unexplained, self._unexplained = self._unexplained, []
-            is_much = len(unexplained) > MAX_UNEXPLAINED and (
+            is_too_many = len(unexplained) > MAX_UNEXPLAINED and (
                 len(unexplained) > MAX_UNEXPLAINED_FRACTION * self._namespace.counts().chunks
             )
-            self.held_back = len(unexplained) if is_much else 0
-            if not is_much:  # some were looked at some turns ago
-                self._discard(self._judge(unexplained[:CHUNKS_PER_TURN])[1])
+            self.held_back = len(unexplained) if is_too_many else 0
+            if not is_too_many:  # recheck, as some were checked several ticks ago
+                self._discard(self._recheck(unexplained[:CHUNKS_PER_TICK])[1])
 
-    def _judge(self, chunk_ids: Sequence[ChunkId]) -> tuple[list[ChunkId], list[ChunkId]]:
-        """The second look: which of them may go for a reason that is known, and which without."""
+    def _recheck(self, chunk_ids: Sequence[ChunkId]) -> tuple[list[ChunkId], list[ChunkId]]:
+        """Recheck chunks against the namespace, and return those that may be deleted.
+
+        :returns: the chunks whose deletion was logged or confirmed, and those that were merely
+            never published.
+        """
         here = [one for one in chunk_ids if one not in self._ordered and self._can_go(one)]
-        if not here:  # mostly
+        if not here:  # the usual case
             return [], []
         records = self._namespace.records(here)
         publishable = set(self._namespace.publishable(here))
@@ -128,52 +135,55 @@ class Collector(Worker):
                     explained.append(chunk_id)
             elif was_opened(session) and chunk_id not in publishable:
                 known = self._redundancy.strays.get(chunk_id)
-                by_a_person = known is not None and known.since <= self._let_go_until
-                let_go = lineage_of(session) < lineage or by_a_person
-                (explained if let_go else unexplained).append(chunk_id)
+                by_operator = known is not None and known.since <= self._confirmed_until
+                is_confirmed = lineage_of(session) < lineage or by_operator
+                (explained if is_confirmed else unexplained).append(chunk_id)
         return explained, unexplained
 
     async def take_back(self, chunk_ids: Sequence[ChunkId]) -> None:
-        """Remove now what this head wrote and never named, once its session has ended: nobody reads
-        it. What is not reported yet goes as all else does, after the grace."""
+        """Delete chunks that this head wrote but never published, without a grace period.
+
+        Their session must have ended. Chunks not yet reported are collected normally.
+        """
         if not self._roster.complete or not self._redundancy.settled:
             return
-        for start in range(0, len(chunk_ids), CHUNKS_PER_TURN):
-            explained, unexplained = self._judge(chunk_ids[start : start + CHUNKS_PER_TURN])
+        for start in range(0, len(chunk_ids), CHUNKS_PER_TICK):
+            explained, unexplained = self._recheck(chunk_ids[start : start + CHUNKS_PER_TICK])
             self._discard(explained + unexplained)
             await self._runtime.sleep(0)
 
-    def let_go(self) -> None:
-        """A person said that what is held back may go; what comes later is counted anew."""
-        self._let_go_until = self._runtime.clock.seconds() - self._grace_seconds
+    def is_confirmed(self) -> None:
+        """Allow the chunks now held back to be deleted. Later ones are counted separately."""
+        self._confirmed_until = self._runtime.clock.seconds() - self._grace_seconds
 
-    def _ripe(self) -> list[ChunkId]:
-        """Strays of which the grace is over, the longest known first."""
+    def _past_grace(self) -> list[ChunkId]:
+        """Return the unreferenced chunks whose grace period is over, oldest first."""
         until = self._runtime.clock.seconds() - self._grace_seconds
         strays, forgettable = self._redundancy.strays, self._redundancy.forgettable
-        return known_until(strays, until) + known_until(forgettable, until)
+        return unreferenced_since(strays, until) + unreferenced_since(forgettable, until)
 
     def _can_go(self, chunk_id: ChunkId) -> bool:
-        """Whether there is somebody to tell; or all are here, and nobody has it."""
+        """Return whether a live server holds the chunk, or all servers are up and none holds it."""
         if chunk_id in self._redundancy.forgettable:
-            return self._all_are_here()
+            return self._all_servers_available()
         return bool(self._live_holders(chunk_id))
 
-    def coming_bytes(self) -> Counter[str]:
-        """What each server gets back once the grace of what was released is over; of very many
-        chunks the first stand for all."""
+    def reclaimable_bytes(self) -> Counter[str]:
+        """Estimate the bytes that each server will reclaim, extrapolating from a sample if
+        needed.
+        """
         coming: Counter[str] = Counter()
-        counted = self._namespace.released_before(MAX_INTEGER, COUNTED_CHUNKS)
+        counted = self._namespace.released_before(MAX_INTEGER, SAMPLE_CHUNKS)
         for chunk in counted:
             coming.update(dict.fromkeys(self._locations.reporters(chunk.id), chunk.length))
-        if len(counted) == COUNTED_CHUNKS:
+        if len(counted) == SAMPLE_CHUNKS:
             _, size = self._namespace.count_released()
             share = size / sum(chunk.length for chunk in counted)
             coming = Counter({name: round(length * share) for name, length in coming.items()})
         return coming
 
     def removed(self) -> head_pb2.Removed:
-        """What was removed for good, and still takes room."""
+        """Return the totals of permanently removed data that still occupies space."""
         chunks, size = self._namespace.count_released()
         waits = self._waits()
         return head_pb2.Removed(
@@ -184,19 +194,19 @@ class Collector(Worker):
         )
 
     def outlook(self) -> str:
-        """When what was removed, or is removed now, gives its room back; for people."""
+        """Return a message that explains when the space of removed files is reclaimed."""
         grace = f"after {_minutes(self._grace_seconds)}"
-        rule = f"what is removed gives its room back {grace}, as others may be reading it"
+        rule = f"the space of removed files is reclaimed {grace}, in case they are still being read"
         if waits := self._waits():
-            return f"{rule}; the first that was removed in {_minutes(waits[0])}"
+            return f"{rule} (next in {_minutes(waits[0])})"
         return rule
 
     def _waits(self) -> list[float]:
-        """For how long the chunk yet stays that was removed first, and the one that was last."""
+        """Return the grace time left for the oldest and the newest released chunk."""
         strays, now = self._redundancy.strays, self._runtime.clock.seconds()
         found = []
         for known in (strays.values(), reversed(strays.values())):
-            some = (one.since for one in islice(known, COUNTED_CHUNKS) if one.released)
+            some = (one.since for one in islice(known, SAMPLE_CHUNKS) if one.released)
             if (since := next(some, None)) is not None:
                 found.append(max(0.0, since + self._grace_seconds - now))
         return found
@@ -219,46 +229,56 @@ class Collector(Worker):
                 batch = theirs[start : start + CHUNKS_PER_ORDER]
                 self._ordered.update(batch)
                 self._orders.begin(self._order(self._roster[name], batch))
-        if gone:  # nobody is away: see _can_go
+        if gone:  # _can_go has checked that all servers are up
             self._ordered.update(gone)
             self._orders.begin(self._write_off(gone))
 
-    def _all_are_here(self) -> bool:
-        """Or a server or disk may come back with chunks that, once they are written off, nobody
-        knows."""
+    def _all_servers_available(self) -> bool:
+        """Return whether every server and disk is available.
+
+        Otherwise one could return with chunks that the log has already forgotten.
+        """
         return not self._roster.lost_disks and all(
             self._roster.state(server.name) is State.LIVE or self._roster.is_gone(server.name)
             for server in self._roster
         )
 
-    async def _order(self, server: Server, chunk_ids: list[ChunkId]) -> None:
+    async def _order(self, server: ServerRecord, chunk_ids: list[ChunkId]) -> None:
         try:
             if server.link is None:
                 return
             request = wire.DiscardChunks(order=self._roster.order(server), chunk_ids=chunk_ids)
             await server.link.call(request, frame_pb2.Done, timeout_seconds=DISCARD_SECONDS)
-            _log.info("{server} removed {count} chunks", server=server.name, count=len(chunk_ids))
+            _log.info(
+                "deleted {count} unreferenced chunks from {server}",
+                server=server.name,
+                count=len(chunk_ids),
+            )
         except GridError as error:
-            _log.warn("{server} did not remove: {error}", server=server.name, error=error)
+            _log.warn(
+                "could not delete unreferenced chunks from {server}: {error}",
+                server=server.name,
+                error=error,
+            )
         finally:
             self._ordered.difference_update(chunk_ids)
             self._redundancy.touch(chunk_ids)
 
     async def _write_off(self, chunk_ids: list[ChunkId]) -> None:
-        """Nobody holds them any more: the log may forget them too."""
+        """Log that these chunks can be forgotten, because no server holds them."""
         try:
             await self._forget(chunk_ids)
         except GridError as error:
-            _log.warn("released chunks are not written off: {error}", error=error)
+            _log.warn("could not record the deletion of unreferenced chunks: {error}", error=error)
         finally:
             self._ordered.difference_update(chunk_ids)
             self._redundancy.touch(chunk_ids)
 
 
-def known_until(known: Mapping[ChunkId, Stray], until: float) -> list[ChunkId]:
-    """Those that have been strays since then or longer, of some in that order.
+def unreferenced_since(known: Mapping[ChunkId, UnreferencedChunk], until: float) -> list[ChunkId]:
+    """Return the chunks unreferenced since `until` or earlier. `known` must be oldest first.
 
-    There may be millions: to look at each takes ten times as long as to copy them.
+    It bisects a copy, because checking millions of entries is ten times slower than copying them.
     """
     count = FIRST_COPIED
     while True:

@@ -1,19 +1,19 @@
-"""All that a leader does so that chunks have their replicas where these belong."""
+"""Assemble the leader's workers that keep every chunk's replicas complete and well placed."""
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from filegrid.config.settings import Settings
-from filegrid.head.healing.drain import Drain
-from filegrid.head.healing.forecast import Forecasts
-from filegrid.head.healing.garbage_collector import Collector
-from filegrid.head.healing.pruner import Pruning
+from filegrid.head.healing.drain import Drainer
+from filegrid.head.healing.forecast import Forecaster
+from filegrid.head.healing.garbage_collector import GarbageCollector
+from filegrid.head.healing.pruner import Pruner
 from filegrid.head.healing.re_replication import Repair
 from filegrid.head.healing.rebalancer import Balance
 from filegrid.head.servers.fleet import Fleet
-from filegrid.head.servers.reachability import Reach
-from filegrid.head.servers.roster import Tell
+from filegrid.head.servers.reachability import ReachabilityMonitor
+from filegrid.head.servers.roster import RecordEvent
 from filegrid.head.state.view import NamespaceView
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Ends
@@ -21,15 +21,15 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.head_pb2 import Work
 from filegrid.runtime import Runtime
 
-WRITTEN_OFF_AT_ONCE = 1024
+FORGET_BATCH = 1024
 
 
 class Healing:
-    """Its parts, and what they have to do yet.
+    """The repair, pruning, garbage collection, drain and rebalancing workers of one term.
 
-    :param ends: asked what orders that read the state failed with.
+    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
     :param propose: commits a command.
-    :param tell: notes what comes to pass.
+    :param tell: records an event.
     """
 
     def __init__(
@@ -38,17 +38,17 @@ class Healing:
         settings: Settings,
         fleet: Fleet,
         namespace: NamespaceView,
-        reach: Reach,
+        reach: ReachabilityMonitor,
         *,
         ends: Ends,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
-        tell: Tell,
+        tell: RecordEvent,
     ) -> None:
         mib_per_second = settings.repair.mib_per_second
         self.repair = Repair(
             runtime, fleet, namespace, reach, ends=ends, mib_per_second=mib_per_second
         )
-        self.pruning = Pruning(runtime, fleet, self.repair.work)
+        self.pruning = Pruner(runtime, fleet, self.repair.work)
         self.balance = Balance(
             runtime,
             fleet,
@@ -58,27 +58,27 @@ class Healing:
             mib_per_second=mib_per_second,
             band_percent=settings.balance.band_percent,
         )
-        self.collector = Collector(
+        self.collector = GarbageCollector(
             runtime,
             fleet,
             namespace,
             grace_seconds=settings.grid.collection_grace_seconds,
             forget=self._write_off,
         )
-        self.drain = Drain(runtime, fleet, namespace, propose=propose, tell=tell)
-        self.forecasts = Forecasts(runtime, settings, fleet, namespace)
+        self.drain = Drainer(runtime, fleet, namespace, propose=propose, tell=tell)
+        self.forecasts = Forecaster(runtime, settings, fleet, namespace)
         self.workers = self.repair, self.pruning, self.collector, self.drain, self.balance
         self._fleet = fleet
         self._chunk_bytes = settings.grid.chunk_bytes
         self._propose = propose
 
     async def _write_off(self, chunk_ids: Sequence[ChunkId]) -> None:
-        for start in range(0, len(chunk_ids), WRITTEN_OFF_AT_ONCE):
-            gone = journal.ForgetReleased(chunk_ids=chunk_ids[start : start + WRITTEN_OFF_AT_ONCE])
+        for start in range(0, len(chunk_ids), FORGET_BATCH):
+            gone = journal.ForgetReleased(chunk_ids=chunk_ids[start : start + FORGET_BATCH])
             await self._propose(journal.Command(forget_released=gone))
 
     def work(self) -> Iterator[Work]:
-        """What goes on, and how long it takes at the most: what may be spent on it decides."""
+        """Yield the work in progress, with time estimates based on the bandwidth limits."""
         redundancy = self._fleet.redundancy
         if deficits := redundancy.deficits:
             waits_for = self.repair.waits_for or self._lacks_servers()
@@ -99,11 +99,14 @@ class Healing:
             )
 
     def _lacks_servers(self) -> str:
-        """Why no chunk gets another replica; empty where one can."""
-        taking = len(self._fleet.capacity.candidates())
-        if any(left < taking for left, _, _ in self._fleet.redundancy.deficits.groups()):
+        """Return why no under-replicated chunk can be repaired, or "" if at least one can."""
+        writable = len(self._fleet.capacity.candidates())
+        if any(left < writable for left, _, _ in self._fleet.redundancy.deficits.groups()):
             return ""
-        return f"chunk servers that take chunks: {taking}, and more are needed"
+        return (
+            f"only {plural(writable, 'chunk server accepts', 'chunk servers accept')} writes; "
+            "start or add another"
+        )
 
     def _copying(
         self, kind: str, chunks: int, size: int, waits_for: str, *, server: str = ""

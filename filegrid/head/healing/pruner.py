@@ -1,9 +1,9 @@
-"""Taking away replicas that are more than a file wants, and only where that is safe (R17).
+"""Remove surplus replicas, but only when that is safe (R17).
 
-A server that came back after its replicas were made anew, a move to an emptier server, a file that
-wants fewer replicas now: all of these leave one too many. It goes only when every server has
-reported to this leader in its own epoch, so that no removal of an earlier leader can still be under
-way, and when those that stay have been read back from their disks just before.
+A surplus arises when a server returns after its chunks were re-replicated, when a chunk is moved to
+an emptier server, or when a file's replication factor is lowered. A replica is removed only after
+every server has reported in this leader's epoch, so that no earlier leader's removal is still in
+flight, and after the remaining replicas have just been verified on disk.
 """
 
 from __future__ import annotations
@@ -25,26 +25,29 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2, head_pb2
 from filegrid.runtime import Runtime
 
-MAX_AT_ONCE = 16
-"""Chunks whose replicas are being read back: each is read by a few servers."""
+MAX_CONCURRENT = 16
+"""The maximum number of chunks being verified at once. Each is read by several servers."""
 
-MAX_LOOKED_AT = 400
-"""In one turn; there may be a million, of a server that came back, and the lease has to be renewed
-meanwhile (R5)."""
+MAX_EXAMINED = 400
+"""The maximum number of chunks examined per tick. A returning server can cause a million, and the
+lease must be renewed meanwhile (R5).
+"""
 
-READ_BACK_SECONDS = 60.0
+VERIFY_SECONDS = 60.0
 DISCARD_SECONDS = 30.0
 
-AGAIN_SECONDS = 30.0
-"""After a chunk could not be judged: a server did not answer, or its replica was damaged."""
+RETRY_SECONDS = 30.0
+"""The retry delay after a verification fails because a server is silent or a replica is corrupt."""
 
 _log = Logger()
 
 
-def superfluous(holders: Sequence[str], racks: Mapping[str, str], use: Mapping[str, float]) -> str:
-    """Which of the replicas to take away: one that no rack is lost with, of the fullest server.
+def replica_to_remove(
+    holders: Sequence[str], racks: Mapping[str, str], use: Mapping[str, float]
+) -> str:
+    """Choose the replica to remove: keep as many racks as possible, then prefer the fullest server.
 
-    :param use: how full each server is.
+    :param use: the used fraction of each server.
     """
 
     def merit(name: str) -> tuple[int, float, str]:
@@ -54,11 +57,10 @@ def superfluous(holders: Sequence[str], racks: Mapping[str, str], use: Mapping[s
     return max(holders, key=merit)
 
 
-class Pruning(Worker):
-    """Removes surplus replicas, for a leader.
+class Pruner(Worker):
+    """Removes surplus replicas during one term.
 
-    :param work: what each server may read yet, as
-        :class:`filegrid.head.healing.re_replication.Repair` keeps it.
+    :param work: the read budget of each server, shared with re-replication.
     """
 
     def __init__(
@@ -72,16 +74,16 @@ class Pruning(Worker):
         self._capacity = fleet.capacity
         self._redundancy = fleet.redundancy
         self._work = work
-        self._left: deque[ChunkId] = deque()  # to be looked at in this round
+        self._left: deque[ChunkId] = deque()  # not yet examined in this pass
         self._busy: set[ChunkId] = set()
         self._not_before: dict[ChunkId, float] = {}
-        self._tasks = Tasks("a removal of surplus replicas")
+        self._tasks = Tasks("removing surplus replicas")
 
     async def stop(self) -> None:
         await self._tasks.stop()
 
     def tick(self) -> None:
-        """Begin with some of what is too much: each turn looks at the next ones."""
+        """Start removing the next few surplus replicas."""
         surplus = self._redundancy.surplus
         now = self._runtime.clock.seconds()
         self._not_before = {one: at for one, at in self._not_before.items() if at > now}
@@ -90,8 +92,8 @@ class Pruning(Worker):
         if not self._left:
             self._left.extend(surplus)
         racks, use = self._roster.racks(), self._capacity.use()
-        for _ in range(min(len(self._left), MAX_LOOKED_AT)):
-            if len(self._busy) >= MAX_AT_ONCE:
+        for _ in range(min(len(self._left), MAX_EXAMINED)):
+            if len(self._busy) >= MAX_CONCURRENT:
                 break
             chunk_id = self._left.popleft()
             one = surplus.get(chunk_id)
@@ -99,7 +101,7 @@ class Pruning(Worker):
                 continue
             if not self._may_go(one):
                 continue
-            victim = superfluous(one.holders, racks, use)
+            victim = replica_to_remove(one.holders, racks, use)
             staying = [name for name in one.holders if name != victim]
             if all(self._work[name].read_bytes > 0 for name in staying):
                 for name in staying:
@@ -108,7 +110,7 @@ class Pruning(Worker):
                 self._tasks.begin(self._remove(one, victim, staying))
 
     def _may_go(self, one: Surplus) -> bool:
-        """Whether every server's word is of this leader's time, and all holders are here (R17)."""
+        """Return whether all servers have reported and all holders are live and fenced (R17)."""
         return self._roster.complete and all(
             self._roster.state(name) is State.LIVE
             and self._roster[name].reported
@@ -120,11 +122,12 @@ class Pruning(Worker):
     async def _remove(self, one: Surplus, victim: str, staying: Sequence[str]) -> None:
         chunk = one.record.chunk
         try:
-            good = await gather(self._read_back(name, chunk) for name in staying)
-            # While they read, anything may have happened: judge again, and order in the same step.
+            good = await gather(self._verify(name, chunk) for name in staying)
+            # Anything may have changed during the reads. Recheck, and send the order without
+            # yielding.
             now = self._redundancy.surplus.get(chunk.id)
             if not all(good) or now != one or not self._may_go(one):
-                self._not_before[chunk.id] = self._runtime.clock.seconds() + AGAIN_SECONDS
+                self._not_before[chunk.id] = self._runtime.clock.seconds() + RETRY_SECONDS
                 return
             server = self._roster[victim]
             if server.link is None:
@@ -132,20 +135,24 @@ class Pruning(Worker):
             request = wire.DiscardChunks(order=self._roster.order(server), chunk_ids=[chunk.id])
             await server.link.call(request, frame_pb2.Done, timeout_seconds=DISCARD_SECONDS)
         except GridError as error:
-            self._not_before[chunk.id] = self._runtime.clock.seconds() + AGAIN_SECONDS
-            _log.info("{server} keeps a surplus replica: {error}", server=victim, error=error)
+            self._not_before[chunk.id] = self._runtime.clock.seconds() + RETRY_SECONDS
+            _log.info(
+                "could not remove a surplus replica from {server}: {error}",
+                server=victim,
+                error=error,
+            )
         finally:
             self._busy.discard(chunk.id)
             self._redundancy.touch([chunk.id])
 
-    async def _read_back(self, name: str, chunk: Chunk) -> bool:
+    async def _verify(self, name: str, chunk: Chunk) -> bool:
         link = self._roster[name].link
         if link is None:
             return False
         answer = await link.call(
             wire.InspectChunks(chunk_ids=[chunk.id], verify=True),
             wire.Inspection,
-            timeout_seconds=READ_BACK_SECONDS,
+            timeout_seconds=VERIFY_SECONDS,
         )
         (found,) = answer.replicas
         return found.state == head_pb2.REPLICA_STATE_GOOD and found.chunk == chunk.to_wire()

@@ -14,8 +14,8 @@ from filegrid.head.healing.replication_plan import Copy, Work, plan
 from filegrid.head.servers.deficits import Deficit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.reachability import Reach
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.reachability import ReachabilityMonitor
+from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
@@ -53,7 +53,7 @@ class Repair(Worker):
         runtime: Runtime,
         fleet: Fleet,
         namespace: NamespaceView,
-        reach: Reach,
+        reach: ReachabilityMonitor,
         *,
         ends: Ends,
         mib_per_second: float,
@@ -160,7 +160,7 @@ class Repair(Worker):
             for batch in _batches(theirs):
                 self._orders.begin(self._order(self._roster[target], batch))
 
-    async def _order(self, server: Server, copies: list[Copy]) -> None:
+    async def _order(self, server: ServerRecord, copies: list[Copy]) -> None:
         failed = {copy.deficit.record.chunk.id for copy in copies}
         try:
             if server.link is None:

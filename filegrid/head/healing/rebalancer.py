@@ -16,7 +16,7 @@ from filegrid.head.healing.replication_plan import Copy
 from filegrid.head.servers.deficits import Deficit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
-from filegrid.head.servers.reachability import Reach
+from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
@@ -64,7 +64,7 @@ class Balance(Worker):
         runtime: Runtime,
         fleet: Fleet,
         namespace: NamespaceView,
-        reach: Reach,
+        reach: ReachabilityMonitor,
         repair: Repair,
         *,
         mib_per_second: float,

@@ -7,14 +7,14 @@ from types import MappingProxyType
 
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.placement import Candidate, has_room
-from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.registry import ServerRegistry
 from filegrid.head.servers.roster import Roster
 
 
 class Capacity:
     """Capacity queries, based on each server's latest heartbeat."""
 
-    def __init__(self, roster: Roster, registry: Registry) -> None:
+    def __init__(self, roster: Roster, registry: ServerRegistry) -> None:
         self._roster = roster
         self._registry = registry
 

@@ -9,9 +9,9 @@ from filegrid.config.settings import Settings
 from filegrid.head.servers.capacity import Capacity
 from filegrid.head.servers.liveness import Liveness
 from filegrid.head.servers.locations import Locations
-from filegrid.head.servers.redundancy import Redundancy
-from filegrid.head.servers.registry import Registry
-from filegrid.head.servers.repair_delay import Restraint
+from filegrid.head.servers.redundancy import RedundancyTracker
+from filegrid.head.servers.registry import ServerRegistry
+from filegrid.head.servers.repair_delay import RepairDelay
 from filegrid.head.servers.roster import Roster
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import NamespaceView
@@ -36,10 +36,10 @@ class Fleet:
 
     roster: Roster
     capacity: Capacity
-    registry: Registry
+    registry: ServerRegistry
     locations: Locations
-    redundancy: Redundancy
-    restraint: Restraint
+    redundancy: RedundancyTracker
+    restraint: RepairDelay
 
     @classmethod
     def of(
@@ -59,9 +59,11 @@ class Fleet:
             dead_seconds=settings.chunk.dead_seconds,
             most_gap_seconds=most_gap_seconds,
         )
-        locations, registry = Locations(), Registry(namespace)
-        redundancy = Redundancy(namespace, locations, liveness, registry, runtime.clock.seconds)
-        restraint = Restraint(settings.repair.restraint_seconds)
+        locations, registry = Locations(), ServerRegistry(namespace)
+        redundancy = RedundancyTracker(
+            namespace, locations, liveness, registry, runtime.clock.seconds
+        )
+        restraint = RepairDelay(settings.repair.restraint_seconds)
         roster = Roster(
             runtime,
             liveness=liveness,
@@ -91,7 +93,7 @@ class Fleet:
         if "set_policy" in kinds:
             changes = [entry.command.set_policy for entry in entries]
             if any(one.HasField("spread") or "spread" in one.unset for one in changes):
-                self.redundancy.look_for_spread()
+                self.redundancy.recheck_spread()
         if "discard_unknown" in kinds:
             self.redundancy.touch(list(self.redundancy.unknown))
         if "forget_released" in kinds:

@@ -1,7 +1,7 @@
-"""Learning what chunk servers hold, a page after the other, beside all else that a head does.
+"""Read the chunk servers' inventories page by page, without starving the head's other work.
 
-There may be millions of chunks, and the lease of a leader is renewed some times a second (R5): so
-pages are short, and at most half of the time goes into them, however many servers there are.
+There may be millions of chunks, and a leader must renew its lease several times a second (R5).
+Pages are therefore small, and all inventories together are throttled to half of the head's time.
 """
 
 from __future__ import annotations
@@ -12,28 +12,29 @@ from twisted.logger import Logger
 
 from filegrid.errors import GridError
 from filegrid.head.servers.locations import Locations
-from filegrid.head.servers.server import Server
+from filegrid.head.servers.server import ServerRecord
 from filegrid.model import Chunk
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Runtime
 
-PAGE = 256
-"""Chunks asked for at once: a few milliseconds, and ten times as many where ten processes want the
-core."""
+PAGE_CHUNKS = 256
+"""The number of chunks per page: a few milliseconds of work, or ten times that on an overloaded
+core.
+"""
 
 PAGE_SECONDS = 30.0
 
 MAX_REST_SECONDS = 0.5
-"""A process that was stopped meanwhile did not work so long."""
+"""The cap on the work time charged for one page, in case the process was paused meanwhile."""
 
 _log = Logger()
 
 
-class Inventories:
-    """Reads them, of several servers at the same time.
+class InventoryReader:
+    """Reads the inventories of several servers concurrently.
 
-    :param look_at: told of chunks that a server holds, or holds no more.
+    :param look_at: called with the chunks that a server holds or no longer holds.
     """
 
     def __init__(
@@ -45,39 +46,41 @@ class Inventories:
         self._runtime = runtime
         self._locations = locations
         self._look_at = look_at
-        self._rested_at = 0.0
+        self._resume_at = 0.0
 
-    async def read(self, server: Server, order: Callable[[], wire.Order | None]) -> bool:
-        """Learn all that a server holds; its changes come over the same link meanwhile.
+    async def read(self, server: ServerRecord, order: Callable[[], wire.Order | None]) -> bool:
+        """Read a server's full inventory. Its incremental reports continue over the same link.
 
-        Where that was done before over this link, changes that are on their way are enough; but
-        servers of earlier releases tell all anew.
+        If the inventory was already read over this link, only the reports in flight are awaited.
+        Servers of earlier releases always send everything again.
 
-        :param order: what a request carries: with one the server obeys no older leader (R13).
-        :returns: False where the link was lost.
+        :param order: returns the fencing token, which makes the server reject older leaders (R13).
+        :returns: False if the link was lost.
         """
         link = server.link
         if link is None:
             return False
-        told = self._locations.begin_report(server.name)
+        added_meanwhile = self._locations.begin_report(server.name)
         try:
             await self._read_pages(server, link, order)
         except GridError as error:
-            _log.warn("no inventory of {name}: {error}", name=server.name, error=error)
+            _log.warn(
+                "could not read the inventory of {name}: {error}", name=server.name, error=error
+            )
             link.close(error)
         finally:
-            self._locations.end_report(server.name, told)
+            self._locations.end_report(server.name, added_meanwhile)
         return link.alive
 
     async def _read_pages(
-        self, server: Server, link: Link, order: Callable[[], wire.Order | None]
+        self, server: ServerRecord, link: Link, order: Callable[[], wire.Order | None]
     ) -> None:
         after, more = b"", True
         while more and link.alive:
             is_known = server.listed and not after
-            request = wire.Inventory(after=after, limit=PAGE, order=order(), listed=is_known)
+            request = wire.Inventory(after=after, limit=PAGE_CHUNKS, order=order(), listed=is_known)
             page = await link.call(request, wire.InventoryPage, timeout_seconds=PAGE_SECONDS)
-            if not after:  # later ones may overtake changes that are on their way
+            if not after:  # later pages may overtake reports that are in flight
                 server.lost_disks = page.lost_disks
             if page.listed:
                 return
@@ -85,7 +88,7 @@ class Inventories:
             chunks = [Chunk.from_wire(ref) for ref in page.chunks]
             self._locations.add_page(server.name, chunks)
             self._look_at(chunk.id for chunk in chunks)
-            await self._rest(begun_at)
+            await self._throttle(begun_at)
             more = page.more
             await self._forget_stale(server.name, link, after, chunks, more)
             after = chunks[-1].id if more else b""
@@ -93,19 +96,19 @@ class Inventories:
     async def _forget_stale(
         self, name: str, link: Link, after: bytes, chunks: Sequence[Chunk], more: bool
     ) -> None:
-        """What a page does not name is gone."""
-        named = {chunk.id for chunk in chunks}
+        """Forget the replicas in a page's id range that the page does not list."""
+        listed_ids = {chunk.id for chunk in chunks}
         last = chunks[-1].id if more else None
         stale_after: bytes | None = after
         while stale_after is not None and link.alive:
             begun_at = self._runtime.clock.seconds()
-            stale, stale_after = self._locations.forget_stale(name, stale_after, last, named)
+            stale, stale_after = self._locations.forget_stale(name, stale_after, last, listed_ids)
             self._look_at(stale)
-            await self._rest(begun_at)
+            await self._throttle(begun_at)
 
-    async def _rest(self, begun_at: float) -> None:
-        """Leave as much time to others as was worked since, and as all of us have worked."""
+    async def _throttle(self, begun_at: float) -> None:
+        """Sleep as long as this page took, plus the time charged by concurrent inventories."""
         now = self._runtime.clock.seconds()
         worked_seconds = min(now - begun_at, MAX_REST_SECONDS)
-        self._rested_at = max(now, self._rested_at + worked_seconds) + worked_seconds
-        await self._runtime.sleep(self._rested_at - now)
+        self._resume_at = max(now, self._resume_at + worked_seconds) + worked_seconds
+        await self._runtime.sleep(self._resume_at - now)

@@ -1,15 +1,15 @@
-"""Who is alive: judged by the answers to heartbeats, in the judge's own running time.
+"""Track which chunk servers are alive, from their heartbeats and the head's own running time.
 
 ======== ============================== ============================================
-state    while                          what follows
+state    condition                      effect
 ======== ============================== ============================================
-LIVE     heard of lately                gets new chunks
+LIVE     responded recently             gets new chunks
 SUSPECT  silent, or its link is lost    gets no new chunks; its replicas still count
 DEAD     silent for `dead_seconds`      its replicas do not count; repair begins
 ======== ============================== ============================================
 
-A server that is stopped in good order says so; it is suspect from then on, and dead only when it
-has been away for longer than it may be.
+A server that shuts down cleanly announces it. It is suspect from then on, and dead only once its
+maintenance window has passed.
 """
 
 from __future__ import annotations
@@ -34,12 +34,12 @@ class _Record:
 
 
 class Liveness:
-    """The state of every chunk server that is known.
+    """The liveness state of every known chunk server.
 
-    :param suspect_seconds: silence after which a server is suspect.
-    :param dead_seconds: silence after which it is dead.
-    :param most_gap_seconds: between two judgements; what is above it the judge itself was stopped
-        for, and does not count against anybody (R18).
+    :param suspect_seconds: the silence after which a server is suspect.
+    :param dead_seconds: the silence after which a server is dead.
+    :param most_gap_seconds: the longest normal interval between evaluations. Any excess means that
+        the head itself was paused, and does not count as a server's silence (R18).
     """
 
     def __init__(
@@ -61,7 +61,7 @@ class Liveness:
         return now - self._records[name].heard_at
 
     def begin(self, now: float, names: Iterable[str]) -> None:
-        """Judge anew: each of these has as long to come as a silent one (R18)."""
+        """Reset all states to suspect, giving each server the full timeout to join (R18)."""
         before = self._records
         self._records = {name: _Record(now, False, State.SUSPECT) for name in names}
         for name, record in self._records.items():
@@ -70,7 +70,7 @@ class Liveness:
         self._judged_at = now
 
     def joined(self, name: str, now: float) -> State:
-        """It is here; returns the state that it had, DEAD for one never seen."""
+        """Mark a server as live. Return its previous state, which is DEAD for a new server."""
         before = self._records.get(name)
         self._records[name] = _Record(now, True, State.LIVE)
         return before.state if before is not None else State.DEAD
@@ -87,22 +87,22 @@ class Liveness:
             record.state = State.SUSPECT
 
     def left(self, name: str, until: float) -> None:
-        """It said that it is being stopped: until then it is not dead."""
+        """Record a clean shutdown. The server is not declared dead before `until`."""
         record = self._records[name]
         record.linked, record.state, record.away_until = False, State.SUSPECT, until
 
     def away_seconds(self, name: str, now: float) -> float:
-        """How long one that left in good order is waited for yet; 0 of others."""
+        """Return the time left in a stopped server's maintenance window, or 0 if it has none."""
         record = self._records[name]
         return max(0.0, record.away_until - now) if record.state is State.SUSPECT else 0.0
 
     def give_up(self, now: float) -> None:
-        """Wait for nobody who left."""
+        """End the maintenance windows of all stopped servers."""
         for record in self._records.values():
             record.away_until = min(record.away_until, now)
 
     def judge(self, now: float) -> list[str]:
-        """Bring all states up to `now`; returns the servers that are found dead in this turn."""
+        """Update all states to `now`, and return the servers that have just been declared dead."""
         gap = now - self._judged_at if self._judged_at is not None else 0.0
         self._judged_at = now
         stopped_seconds = max(0.0, gap - self._most_gap_seconds)

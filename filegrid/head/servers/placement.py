@@ -1,9 +1,9 @@
-"""Where replicas go: a pure choice among what the head sees of the chunk servers.
+"""Replica placement, as a pure function of the head's view of the chunk servers.
 
-The laws, whatever the numbers: no two replicas of a chunk on one server; at least two racks where
-there are two to choose from; nobody who is not live, or has no room, is chosen; within that, a
-server is the likelier the more free space and the fewer transfers it has. The choice is random, so
-that a new and empty server is not stormed by everybody at once.
+Invariants: no server gets two replicas of a chunk; at least two racks are used if two are
+available; and only live servers with free space are chosen. Within those rules, servers with more
+free space and fewer transfers are more likely. The choice is random so that a new, empty server is
+not flooded by all writers at once.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from dataclasses import dataclass, replace
 from filegrid.model import rack_distance
 
 SPARE_FRACTION = 0.02
-"""Of a server's capacity, never promised to new chunks: repair and removal need room (R22)."""
+"""The fraction of a server's capacity that is reserved for repair and removal (R22)."""
 
 
 def has_room(left_bytes: int, capacity_bytes: int) -> bool:
-    """Whether enough would be left on a server."""
+    """Return whether `left_bytes` of free space still covers the server's reserve."""
     return left_bytes >= capacity_bytes * SPARE_FRACTION
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Candidate:
-    """A live, writable chunk server as placement sees it."""
+    """A live, writable chunk server that placement may choose."""
 
     name: str
     rack: str
@@ -42,7 +42,7 @@ class Candidate:
         return self.free_bytes / (1 + self.transfers)
 
     def apart(self) -> Candidate:
-        """The same for who spreads replicas over servers, whatever their racks."""
+        """Return a copy in a rack of its own, for spreading replicas by host instead of by rack."""
         return replace(self, rack=self.name)
 
 
@@ -56,11 +56,11 @@ def place(
     holder_racks: Iterable[str] = (),
     exclude: Collection[str] = (),
 ) -> list[Candidate]:
-    """Choose servers for `count` new replicas of one chunk, fewer where there are not so many.
+    """Choose servers for `count` new replicas of one chunk, or fewer if too few are eligible.
 
-    :param holders: servers that have a replica already, live or not.
-    :param holder_racks: the racks of those of them that live.
-    :param exclude: servers that just failed the caller.
+    :param holders: the servers that already have a replica, live or not.
+    :param holder_racks: the racks of the live holders.
+    :param exclude: servers on which the caller's last attempt failed.
     """
     left = [
         candidate
@@ -72,8 +72,8 @@ def place(
     in_rack = Counter(holder_racks)
     chosen: list[Candidate] = []
     while left and len(chosen) < count:
-        # The racks with the fewest replicas so far are next: that is two racks at once where there
-        # are two, and an even spread where there are more.
+        # Prefer the racks with the fewest replicas so far. That uses a second rack immediately, and
+        # spreads evenly over more.
         fewest = min(in_rack[candidate.rack] for candidate in left)
         eligible = [candidate for candidate in left if in_rack[candidate.rack] == fewest]
         pick = random.choices(eligible, [max(one.weight, 1.0) for one in eligible])[0]
@@ -83,17 +83,19 @@ def place(
     return chosen
 
 
-def along(chosen: Iterable[Candidate], rack: str, racks: Mapping[str, str]) -> list[Candidate]:
-    """The same servers in the order of the shortest way, from the first or from a rack: what goes
-    down a pipeline goes far as seldom as it can.
+def pipeline_order(
+    chosen: Iterable[Candidate], rack: str, racks: Mapping[str, str]
+) -> list[Candidate]:
+    """Order the servers nearest first, so that a write pipeline crosses racks as rarely as
+    possible.
 
-    :param rack: where the way begins; empty where nobody knows.
-    :param racks: of every server.
+    :param rack: the writer's rack, or "" to start from the first server.
+    :param racks: the rack of each server.
     """
-    left, way = list(chosen), list[Candidate]()
+    left, ordered = list(chosen), list[Candidate]()
     while left:
         nearest = min(left, key=lambda one: rack_distance(rack, racks[one.name]) if rack else 0)
         left.remove(nearest)
-        way.append(nearest)
+        ordered.append(nearest)
         rack = racks[nearest.name]
-    return way
+    return ordered

@@ -1,8 +1,8 @@
-"""Whether a chunk outlives the loss of a rack: its replicas must not all be in the same one.
+"""Detect chunks whose replicas are all in one rack, and so would not survive its loss.
 
-Placement and repair see to that wherever they can choose. What they did while only one rack was
-there is made good once another one is: a replica is made in it, and then one of those that are
-together is one too many. Folders with ``--spread host`` do not ask for it.
+Placement and repair spread replicas whenever they can. Chunks written while only one rack was
+available are fixed once another appears: a replica is added there, and the resulting surplus
+replica is pruned. Folders with ``--spread host`` are exempt.
 """
 
 from __future__ import annotations
@@ -10,22 +10,27 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from filegrid.head.servers.liveness import Liveness, State
-from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.registry import ServerRegistry
 from filegrid.head.state.chunks import ChunkRecord
 from filegrid.head.state.view import NamespaceView
 
 
-class Spread:
-    """:ivar possible: whether there is more than one rack; nothing lacks what cannot be had."""
+class RackSpread:
+    """Decides which chunks need a replica in another rack.
 
-    def __init__(self, namespace: NamespaceView, liveness: Liveness, registry: Registry) -> None:
+    :ivar possible: whether more than one rack is available. If not, no chunk needs spreading.
+    """
+
+    def __init__(
+        self, namespace: NamespaceView, liveness: Liveness, registry: ServerRegistry
+    ) -> None:
         self._namespace = namespace
         self._liveness = liveness
         self._registry = registry
         self.possible = False
 
-    def heed_racks(self) -> bool:
-        """See which racks there are now; returns whether chunks are to be judged anew."""
+    def refresh_racks(self) -> bool:
+        """Update :attr:`possible` from the current racks, and return whether it changed."""
         here = {
             self._registry.racks[name]
             for name in self._liveness
@@ -36,9 +41,11 @@ class Spread:
         before, self.possible = self.possible, len(here) > 1
         return self.possible is not before
 
-    def is_together(self, holders: Sequence[str]) -> bool:
-        """Whether all of these share a rack although there is another one; not so for a single
-        one, or where the rack of one is not known yet."""
+    def in_one_rack(self, holders: Sequence[str]) -> bool:
+        """Return whether all holders share one rack although another rack is available.
+
+        The result is False for a single holder, or if any holder's rack is still unknown.
+        """
         racks = self._registry.racks
         return (
             self.possible
@@ -48,8 +55,8 @@ class Spread:
         )
 
     def lacks(self, record: ChunkRecord, holders: Sequence[str], known: dict[int, bool]) -> bool:
-        """Whether a replica has to go to another rack.
+        """Return whether the chunk needs a replica in another rack.
 
-        :param known: as for :meth:`.ChunkView.wants_racks`.
+        :param known: the cache that :meth:`.ChunkView.wants_racks` uses.
         """
-        return self.is_together(holders) and self._namespace.wants_racks(record.chunk.id, known)
+        return self.in_one_rack(holders) and self._namespace.wants_racks(record.chunk.id, known)

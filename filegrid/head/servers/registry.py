@@ -1,4 +1,4 @@
-"""The chunk servers as the log knows them, kept at hand: their racks, and who is to leave."""
+"""A cache of the logged facts about chunk servers: their racks, and which are being drained."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from filegrid.errors import InvalidRequest
 from filegrid.head.state.view import NamespaceView, RegisteredServer, Standing
 
 RACK = "rack:"
-"""What a rack is told from a server by, where people name either."""
+"""The prefix that distinguishes a rack from a server name in command arguments."""
 
 
-class Registry:
-    """What was last logged of each chunk server.
+class ServerRegistry:
+    """The latest logged record of each chunk server.
 
-    :ivar leaving: servers whose replicas do not count as those that stay.
-    :ivar racks: the rack of each; without servers that joined a moment ago.
+    :ivar leaving: the draining and drained servers, whose replicas do not count.
+    :ivar racks: the rack of each server. A server that has just joined may be missing.
     """
 
     def __init__(self, namespace: NamespaceView) -> None:
@@ -26,7 +26,7 @@ class Registry:
         self.refresh()
 
     def refresh(self) -> list[str]:
-        """Look again; returns the servers whose standing, or rack, has changed."""
+        """Reload the records, and return the servers whose standing or rack has changed."""
         before, self._servers = self._servers, {one.name: one for one in self._namespace.servers()}
         self.racks = {name: one.rack for name, one in self._servers.items()}
         self.leaving = frozenset(
@@ -44,9 +44,9 @@ class Registry:
         return server.standing if server is not None else Standing.SERVING
 
     def select(self, targets: Iterable[str]) -> list[str]:
-        """The servers that are meant by names and by racks (``rack:dc1``, ``rack:dc1/r2``).
+        """Return the servers that match server names or racks (``rack:dc1``, ``rack:dc1/r2``).
 
-        :raises InvalidRequest: where a target means nobody.
+        :raises InvalidRequest: if a target matches no server.
         """
         chosen: dict[str, None] = {}
         for target in targets:
@@ -63,7 +63,7 @@ class Registry:
                 raise InvalidRequest(
                     "there is no such chunk server or rack",
                     target,
-                    advice="see 'filegrid status'; a rack is written rack:dc1/r1",
+                    advice="'filegrid status' lists them; write a rack as rack:dc1/r1",
                 )
             chosen.update(dict.fromkeys(found))
         return list(chosen)

@@ -1,10 +1,10 @@
-"""Restraint where many chunk servers vanish at once (R18).
+"""Delay repair when many chunk servers vanish at once (R18).
 
-More than a third of them, or a whole rack, gone within moments is a switch or a fuse rather than so
-many broken machines, and mostly they come back. Copying all that they held would then be for
-nothing, and would load those that are left when they are needed most. So only chunks on their last
-replica are repaired, until one of them returns or a person says go, or the time for it is over:
-a grid that nobody looks after heals all the same.
+When more than a third of the servers or a whole rack disappears within seconds, the cause is
+probably a switch or a power failure, and the servers usually return. Re-replicating their data
+would waste effort and overload the remaining servers. Only chunks on their last replica are
+repaired until one of the servers returns, an operator overrides the delay, or the delay expires, so
+an unattended grid still heals.
 """
 
 from __future__ import annotations
@@ -12,28 +12,30 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping
 
-TOGETHER_SECONDS = 10.0
-"""Servers that are found dead within this have vanished together: heartbeats are not in step."""
+WINDOW_SECONDS = 10.0
+"""Servers declared dead within this window count as one failure, as heartbeats are not
+synchronized.
+"""
 
 
-def is_mass(gone: Collection[str], racks: Mapping[str, str]) -> bool:
-    """Whether these are so many that one thing must have happened to all.
+def is_mass_failure(gone: Collection[str], racks: Mapping[str, str]) -> bool:
+    """Return whether the loss of these servers suggests a common cause.
 
-    :param racks: of all servers that were there, by name.
+    :param racks: the rack of each server that was present, by name.
     """
     if len(gone) < 2:
-        return False  # one machine is one machine, though it be all of its rack
+        return False  # a single machine, even if it is alone in its rack
     here = {rack for name, rack in racks.items() if name not in gone}
     count = Counter(racks.get(name, "") for name in gone)
     third = len(gone) > len(racks.keys() | set(gone)) / 3
     return third or any(many > 1 and rack not in here for rack, many in count.items())
 
 
-class Restraint:
-    """Whether repair holds back.
+class RepairDelay:
+    """Tracks whether repair is being delayed after a mass failure.
 
-    :param wait_seconds: for how long, at the most.
-    :ivar vanished: the servers that it waits for.
+    :param wait_seconds: the longest delay.
+    :ivar vanished: the servers whose return is awaited.
     """
 
     def __init__(self, wait_seconds: float) -> None:
@@ -49,23 +51,23 @@ class Restraint:
         return max(0.0, self._until - now)
 
     def died(self, names: Iterable[str], racks: Mapping[str, str], now: float) -> None:
-        """These were found dead, or are about to be.
+        """Record servers that were, or are about to be, declared dead.
 
-        :param racks: of all servers that still live, by name, and of these.
+        :param racks: the rack of each of these servers and of all surviving ones, by name.
         """
         self._died_at = {
-            name: at for name, at in self._died_at.items() if now - at <= TOGETHER_SECONDS
+            name: at for name, at in self._died_at.items() if now - at <= WINDOW_SECONDS
         }
         self._died_at.update(dict.fromkeys(names, now))
-        if is_mass(self._died_at, racks):
+        if is_mass_failure(self._died_at, racks):
             self._until = now + self._wait_seconds
 
     def returned(self, name: str) -> None:
-        """It is here again, and where one comes back more may."""
+        """End the delay if one of the vanished servers has returned."""
         if self._died_at.pop(name, None) is not None:
             self._until = 0.0
 
     def go(self) -> None:
-        """A person says so."""
+        """End the delay at an operator's request."""
         self._died_at.clear()
         self._until = 0.0

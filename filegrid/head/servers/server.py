@@ -1,4 +1,4 @@
-"""One chunk server, as a head sees it."""
+"""A head's record of one chunk server."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 
 
 @dataclass(slots=True, kw_only=True)
-class Server:
-    """What it said of itself when it joined, and since.
+class ServerRecord:
+    """The details that a chunk server reported when it joined, and its state since.
 
-    :ivar reported: whether its whole inventory is known to this head, in its own epoch.
-    :ivar listed: whether it is known as it was when the link came up, and all changes since.
-    :ivar is_asked: whether it is being asked for its inventory now.
-    :ivar fenced: whether it has stored that this head leads, and will obey no older one (R13).
+    :ivar reported: whether this head has read its full inventory in its own epoch.
+    :ivar listed: whether its inventory and all later changes have arrived over the current link.
+    :ivar is_asked: whether its inventory is being read now.
+    :ivar fenced: whether it has stored this leader's epoch, and so rejects older leaders (R13).
     :ivar has_ticket_keys: whether it has answered a heartbeat that carried ticket secrets.
-    :ivar link: the link over which it joined, while it is up.
-    :ivar lost_disks: how many of its disks are away, with replicas that are not known.
+    :ivar link: the link over which it joined, or None if that is down.
+    :ivar lost_disks: the number of its disks that are unavailable, whose replicas are unknown.
     """
 
     name: str
@@ -30,13 +30,13 @@ class Server:
     link: Link | None = None
     reported: bool = False
     listed: bool = False
-    is_asked: bool = False
+    is_reading_inventory: bool = False
     fenced: bool = False
     has_ticket_keys: bool = False
     lost_disks: int = 0
     load: wire.Load = field(default_factory=wire.Load)
 
     def grow(self, more_bytes: int) -> None:
-        """It told of chunks that came, or went: until its next heartbeat that is so much."""
+        """Adjust the used and free space for added or removed chunks, until the next heartbeat."""
         self.load.held_bytes = max(0, self.load.held_bytes + more_bytes)
         self.load.free_bytes = max(0, self.load.free_bytes - more_bytes)

@@ -17,7 +17,7 @@ from filegrid.errors import (
     NotAFolder,
 )
 from filegrid.hashing import file_digest
-from filegrid.head.healing.extent_merger import Wholes
+from filegrid.head.healing.extent_merger import ExtentMerger
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -117,13 +117,13 @@ class WithoutTrash(GridCase):
 
     def test_append_makes_whole_later(self) -> None:
         """Nor where its file has another version before it has its turn."""
-        store = Wholes._assemble
+        store = ExtentMerger._assemble
 
-        async def slow(wholes: Wholes, *args: Any) -> Any:
+        async def slow(wholes: ExtentMerger, *args: Any) -> Any:
             await wholes._runtime.sleep(5)
             return await store(wholes, *args)
 
-        self.patch(Wholes, "_assemble", slow)
+        self.patch(ExtentMerger, "_assemble", slow)
         self.grid.advance(3)
         for path in ("/first", "/second"):
             self.put(path, content(CHUNK // 2))

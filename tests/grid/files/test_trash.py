@@ -141,7 +141,7 @@ class Yielding(FilledCase):
 
     def test_many_on_their_way(self) -> None:
         """The first of very many tell how much room comes back, and nothing yields in vain."""
-        self.patch(garbage_collector, "COUNTED_CHUNKS", 2)
+        self.patch(garbage_collector, "SAMPLE_CHUNKS", 2)
         for machine in self.grid.chunk_servers:
             self.fill(machine)
         self.grid.advance(4)

@@ -15,7 +15,7 @@ from filegrid.errors import (
     StaleEpoch,
     Unavailable,
 )
-from filegrid.head.healing.garbage_collector import Collector
+from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.model import Identity, Role
 from filegrid.protocol.wire import chunk_pb2, head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -237,7 +237,7 @@ class OldOrders(HeadsCase):
         old = self.leader()
         self.grid.advance(0.9)
         old.pause()
-        with mock.patch.object(Collector, "tick"):  # so that nobody else collects
+        with mock.patch.object(GarbageCollector, "tick"):  # so that nobody else collects
             new = self.until_another_leads(old)
         new.pause()
         stored = self.all_stored()

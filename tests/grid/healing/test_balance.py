@@ -144,7 +144,7 @@ class Uneven(SurplusCase):
 
     def test_nothing_can_move(self) -> None:
         """Where racks and replicas allow no move, it ends all the same, and says so."""
-        self.patch(replica_table, "ROWS_A_LOOK", 10)
+        self.patch(replica_table, "MAX_SCANNED", 10)
         self.patch(replica_table, "MAX_ROWS", 8)
         for machine in self.grid.chunk_servers[1:]:
             machine.disk.capacity_bytes = (256 + 300) * MIB

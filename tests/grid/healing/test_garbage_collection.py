@@ -15,7 +15,7 @@ class Collecting(GridCase):
 
     def test_dead_server(self) -> None:
         """What a dead server may still hold keeps nothing else from being removed."""
-        self.patch(garbage_collector, "CHUNKS_PER_TURN", 2)
+        self.patch(garbage_collector, "CHUNKS_PER_TICK", 2)
         self.put("/f", content(8 * CHUNK))
         self.grid.chunk_servers[0].kill()
         self.grid.advance(60)
@@ -29,7 +29,7 @@ class Collecting(GridCase):
 
     def test_behind_a_long_upload(self) -> None:
         """Many chunks that have to stay are looked at a few at a time, and hide no others."""
-        self.patch(garbage_collector, "CHUNKS_PER_TURN", 3)
+        self.patch(garbage_collector, "CHUNKS_PER_TICK", 3)
         long = self.run_(self.client.open_write("/long"))
         self.run_(long.write(content(20 * CHUNK)))
         self.grid.advance(6)

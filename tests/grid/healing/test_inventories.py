@@ -17,7 +17,7 @@ class Handover(HeadsCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(inventories, "PAGE", 4)
+        self.patch(inventories, "PAGE_CHUNKS", 4)
         self.pages = 0
         page = Inventory.page
 
@@ -51,6 +51,6 @@ class Handover(HeadsCase):
 
     def test_earlier_release(self) -> None:
         """Chunk servers that tell all again whatever they are asked are read again."""
-        with mock.patch.object(HeadLinks, "tell_all", lambda *_: False):
+        with mock.patch.object(HeadLinks, "flush_changes", lambda *_: False):
             self.hand_over()
         self.assertGreater(self.pages, 0)

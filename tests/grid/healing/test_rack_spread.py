@@ -108,7 +108,7 @@ class Spreading(SpreadCase):
         assert isinstance(self.grid.head.node, Head)
         known, steps = self.grid.head.node._redundancy, 0
         for _ in range(100):
-            known.look_for_spread()
+            known.recheck_spread()
             known.step()
         while known.step():
             steps += 1

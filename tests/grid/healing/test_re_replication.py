@@ -12,7 +12,7 @@ from filegrid.chunk import replicator, throttle
 from filegrid.config.settings import RepairSettings
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.replication_plan import Copy
-from filegrid.head.servers.redundancy import Redundancy
+from filegrid.head.servers.redundancy import RedundancyTracker
 from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.scans import Priority
 from filegrid.head.service import Head
@@ -56,10 +56,10 @@ class DuringFullScan(HealingCase):
         self.fill(10)
         self.grid.advance(3)  # followers learn the locations
         # The scan never gets to any chunk, as if millions of others came first.
-        self.patch(Redundancy, "scan_all", self.endless_scan)
+        self.patch(RedundancyTracker, "scan_all", self.endless_scan)
 
     @staticmethod
-    def endless_scan(scanner: Redundancy) -> None:
+    def endless_scan(scanner: RedundancyTracker) -> None:
         scanner._scans.add(Priority.FULL, lambda: ([], False))
 
     def assert_repaired(self, dead: str) -> None:

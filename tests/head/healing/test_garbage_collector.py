@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.healing.garbage_collector import FIRST_COPIED, known_until
-from filegrid.head.servers.redundancy import Stray
+from filegrid.head.healing.garbage_collector import FIRST_COPIED, unreferenced_since
+from filegrid.head.servers.redundancy import UnreferencedChunk
 from filegrid.model import ChunkId
 
 
@@ -14,8 +14,8 @@ class KnownUntil(SynchronousTestCase):
         """All of that age, however many they and the others are."""
         for count in (0, 1, FIRST_COPIED - 1, FIRST_COPIED, 5 * FIRST_COPIED):
             ids = [ChunkId(number.to_bytes(16, "big")) for number in range(count)]
-            known = {one: Stray(since=number // 2) for number, one in enumerate(ids)}
+            known = {one: UnreferencedChunk(since=number // 2) for number, one in enumerate(ids)}
             for old in {0, 1, count // 2, count}:
                 expected = ids[: 2 * (old + 1)]
-                self.assertEqual(known_until(known, old), expected, (count, old))
-            self.assertEqual(known_until(known, -1), [])
+                self.assertEqual(unreferenced_since(known, old), expected, (count, old))
+            self.assertEqual(unreferenced_since(known, -1), [])

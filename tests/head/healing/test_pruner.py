@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.healing.pruner import MAX_LOOKED_AT, Pruning
+from filegrid.head.healing.pruner import MAX_EXAMINED, Pruner
 from filegrid.head.healing.replication_plan import Work
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
@@ -59,7 +59,7 @@ class Turns(SynchronousTestCase):
         self.work = {name: Work() for name in "abcd"}
         records = [
             ChunkRecord(chunk(1, number), ContentId(b""), 0, Replicated(1), released_ms=None)
-            for number in range(5 * MAX_LOOKED_AT)
+            for number in range(5 * MAX_EXAMINED)
         ]
         surplus = {one.chunk.id: Surplus(record=one, holders=("a", "b")) for one in records}
         self.last = records[-1]
@@ -70,13 +70,13 @@ class Turns(SynchronousTestCase):
             redundancy=SimpleNamespace(surplus=surplus, settled=True, touch=list),
         )
         runtime: Any = SimpleNamespace(clock=Clock())
-        self.pruning = Pruning(runtime, fleet, self.work)
+        self.pruning = Pruner(runtime, fleet, self.work)
         self.addCleanup(lambda: Deferred.fromCoroutine(self.pruning.stop()))
 
     def test_bounded(self) -> None:
         """However many they are, a turn looks at some: a leader has to renew its lease (R5)."""
         self.pruning.tick()
-        self.assertLessEqual(self.roster.asked, 2 * MAX_LOOKED_AT)
+        self.assertLessEqual(self.roster.asked, 2 * MAX_EXAMINED)
         self.assertEqual(self.link.asked, set())
 
     def test_all_have_their_turn(self) -> None:

@@ -6,7 +6,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.healing.pruner import superfluous
+from filegrid.head.healing.pruner import replica_to_remove
 from filegrid.head.healing.rebalance_plan import Balancing, Filling
 
 ROOM = 1000
@@ -72,9 +72,9 @@ class Choices(SynchronousTestCase):
     def test_superfluous(self) -> None:
         """The fullest goes, unless a rack would go with it."""
         use = {"c0": 0.9, "c1": 0.5, "c3": 0.4, "c4": 0.8}
-        self.assertEqual(superfluous(["c0", "c1", "c4"], RACKS, use), "c4")
-        self.assertEqual(superfluous(["c1", "c4"], RACKS, use), "c4")
-        self.assertEqual(superfluous(["c0", "c3", "c1"], RACKS, use), "c0")
+        self.assertEqual(replica_to_remove(["c0", "c1", "c4"], RACKS, use), "c4")
+        self.assertEqual(replica_to_remove(["c1", "c4"], RACKS, use), "c4")
+        self.assertEqual(replica_to_remove(["c0", "c3", "c1"], RACKS, use), "c0")
 
     @settings(max_examples=60, deadline=None, database=None)
     @given(
@@ -102,6 +102,6 @@ class Choices(SynchronousTestCase):
             use = {name: size / ROOM for name, size in left.items()}
             use[giver] += length / ROOM  # both have it now
             if RACKS[giver] == RACKS[receiver] and use[giver] > use[receiver]:
-                self.assertEqual(superfluous([giver, receiver], RACKS, use), giver)
+                self.assertEqual(replica_to_remove([giver, receiver], RACKS, use), giver)
         else:
             self.fail("it never ends")

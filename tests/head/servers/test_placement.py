@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.servers.placement import SPARE_FRACTION, Candidate, along, place
+from filegrid.head.servers.placement import SPARE_FRACTION, Candidate, pipeline_order, place
 
 GIB = 1 << 30
 CHUNK_BYTES = 64 << 20
@@ -114,5 +114,5 @@ class Along(SynchronousTestCase):
             Candidate(name=name, rack=rack, capacity_bytes=1, free_bytes=1)
             for name, rack in racks.items()
         ]
-        self.assertEqual([one.name for one in along(chosen, "y/2", racks)], [*"dbaec"])
-        self.assertEqual([one.name for one in along(chosen, "", racks)], [*"aecbd"])
+        self.assertEqual([one.name for one in pipeline_order(chosen, "y/2", racks)], [*"dbaec"])
+        self.assertEqual([one.name for one in pipeline_order(chosen, "", racks)], [*"aecbd"])

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from filegrid.head.servers.liveness import Liveness
 from filegrid.head.servers.locations import Locations
-from filegrid.head.servers.redundancy import Redundancy
-from filegrid.head.servers.registry import Registry
+from filegrid.head.servers.redundancy import RedundancyTracker
+from filegrid.head.servers.registry import ServerRegistry
 from filegrid.head.servers.scans import SCAN_PAGE
 from filegrid.head.state.redundancy_scheme import Replicated
 from tests.head.entries import TRASH_MS, NamespaceTestCase
@@ -19,8 +19,8 @@ class OneServer(NamespaceTestCase):
         liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=1)
         liveness.joined("a", 0.0)
         namespace = self.grid.namespace
-        self.redundancy = Redundancy(
-            namespace, self.locations, liveness, Registry(namespace), lambda: self.now
+        self.redundancy = RedundancyTracker(
+            namespace, self.locations, liveness, ServerRegistry(namespace), lambda: self.now
         )
         self.redundancy.begin()
 
@@ -106,8 +106,8 @@ class DeadServer(NamespaceTestCase):
         self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=10)
         self.liveness.joined("live", 6.0)
         self.liveness.joined("dead", 0.0)
-        self.redundancy = Redundancy(
-            namespace, locations, self.liveness, Registry(namespace), lambda: 6.0
+        self.redundancy = RedundancyTracker(
+            namespace, locations, self.liveness, ServerRegistry(namespace), lambda: 6.0
         )
         self.redundancy.begin()
 

@@ -6,14 +6,14 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.servers.repair_delay import TOGETHER_SECONDS, Restraint
+from filegrid.head.servers.repair_delay import WINDOW_SECONDS, RepairDelay
 
 RACKS = {f"c{number}": f"r{number % 3}" for number in range(9)}
 
 
 class Restraints(SynchronousTestCase):
     def setUp(self) -> None:
-        self.restraint = Restraint(15.0)
+        self.restraint = RepairDelay(15.0)
 
     def die(self, now: float, *names: str, racks: dict[str, str] = RACKS) -> float:
         self.restraint.died(names, racks, now)
@@ -42,7 +42,7 @@ class Restraints(SynchronousTestCase):
         racks = {f"c{number}": "r" for number in range(5)}
         self.assertEqual(self.die(0.0, "c0", racks=racks), 0)
         del racks["c0"]
-        self.assertEqual(self.die(TOGETHER_SECONDS + 1, "c1", racks=racks), 0)
+        self.assertEqual(self.die(WINDOW_SECONDS + 1, "c1", racks=racks), 0)
 
     def test_ends(self) -> None:
         """It ends by itself, when one of them returns, and when a person says so."""
@@ -66,7 +66,7 @@ class Restraints(SynchronousTestCase):
     )
     def test_bounded(self, deaths: list[tuple[int, str]]) -> None:
         """Whatever dies when, nothing is held back for longer than the time after the last."""
-        self.restraint, now = Restraint(15.0), 0.0
+        self.restraint, now = RepairDelay(15.0), 0.0
         for seconds, name in deaths:
             now += seconds
             self.restraint.died([name], RACKS, now)

@@ -11,7 +11,12 @@ from hypothesis import strategies as st
 from twisted.trial import unittest
 
 from filegrid.head.servers import replica_table
-from filegrid.head.servers.replica_table import MARK_BYTES, MAX_ROWS, MAX_SERVERS, ReplicaTable
+from filegrid.head.servers.replica_table import (
+    FINGERPRINT_BYTES,
+    MAX_ROWS,
+    MAX_SERVERS,
+    ReplicaTable,
+)
 from filegrid.model import ChunkId, SessionId, unique_id
 from tests.head.entries import every_page
 
@@ -33,7 +38,7 @@ class Table(unittest.SynchronousTestCase):
         rows: dict[ChunkId, tuple[bytes, set[int]]] = {}
         with (
             mock.patch.object(replica_table, "MAX_ROWS", 4),
-            mock.patch.object(replica_table, "ROWS_A_LOOK", 8),
+            mock.patch.object(replica_table, "MAX_SCANNED", 8),
         ):
             for number, (is_added, chunk_id, server) in enumerate(changes):
                 if is_added:
@@ -93,14 +98,14 @@ class Table(unittest.SynchronousTestCase):
         """Neighbours with the same servers are found together, across blocks as well."""
         table = ReplicaTable()
         rows = [
-            (ChunkId(unique_id(SessionId(1), number)), bytes([number % 256] * MARK_BYTES))
+            (ChunkId(unique_id(SessionId(1), number)), bytes([number % 256] * FINGERPRINT_BYTES))
             for number in range(MAX_ROWS + 100)
         ]
         for server in (3, 1):
             table.add(rows, server)
         table.add(rows[40:50], 2)
         table.remove(rows[45][0], 3)
-        other = (rows[60][0], bytes(MARK_BYTES))
+        other = (rows[60][0], bytes(FINGERPRINT_BYTES))
         found = [(len(ids), held) for ids, held in table.runs([*rows[:60], other, *rows[61:]])]
         self.assertEqual(
             found,
@@ -118,7 +123,7 @@ class Table(unittest.SynchronousTestCase):
         chunk_ids = [ChunkId(unique_id(SessionId(1 + n % 3), n // 3)) for n in range(6000)]
         for chunk_id in chunk_ids + rng.sample(chunk_ids, 3000):
             server = rng.randrange(9)
-            table.add([(chunk_id, bytes(MARK_BYTES))], server)
+            table.add([(chunk_id, bytes(FINGERPRINT_BYTES))], server)
             rows.setdefault(chunk_id, set()).add(server)
         for chunk_id in rng.sample(chunk_ids, 5500):
             for server in rng.sample(range(9), 9):

@@ -7,9 +7,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.servers.suspicion import (
-    APART_SECONDS,
     DAMAGED_CHUNKS,
     FIRST_HOLD_SECONDS,
+    MIN_REPORT_INTERVAL_SECONDS,
     WINDOW_SECONDS,
     Suspicion,
 )
@@ -38,10 +38,10 @@ class Judging(SynchronousTestCase):
         """One reporter is never enough, as he may be the one who has a problem; and each counts
         once, however often he reports."""
         for number in range(9):
-            self.suspicion.report("a", "ann", "failed", number * APART_SECONDS)
-        self.assertEqual(self.found(9 * APART_SECONDS), [])
-        self.suspicion.report("a", "bob", "failed", 9 * APART_SECONDS)
-        self.assertEqual(self.found(9 * APART_SECONDS), ["a"])
+            self.suspicion.report("a", "ann", "failed", number * MIN_REPORT_INTERVAL_SECONDS)
+        self.assertEqual(self.found(9 * MIN_REPORT_INTERVAL_SECONDS), [])
+        self.suspicion.report("a", "bob", "failed", 9 * MIN_REPORT_INTERVAL_SECONDS)
+        self.assertEqual(self.found(9 * MIN_REPORT_INTERVAL_SECONDS), ["a"])
 
     def test_old_reports(self) -> None:
         """What lies far apart is chance."""
