@@ -63,7 +63,7 @@ def main() -> None:
     arguments.add_argument("--json", type=Path)
     options = arguments.parse_args()
     with tempfile.TemporaryDirectory() as scratch, local_grid() as local:
-        local.keep_gateways(1)
+        local.set_gateway_count(1)
         local.start("gateway-1")
         rank_alike(pids_of(local).values())
         write_environment(local)

@@ -24,7 +24,7 @@ from twisted.internet.defer import Deferred
 import filegrid
 from benchmarks.measuring import Watch, local_grid, pids_of, report, spreads, told
 from benchmarks.random_reads import without_short_circuit
-from filegrid.auth.tickets import SECRET_BYTES, Keys
+from filegrid.auth.tickets import SECRET_BYTES, TicketKeyring
 from filegrid.client.grid import GridClient
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.model import BLOCK_BYTES
@@ -76,7 +76,7 @@ def main() -> None:
 
 def _alone_us() -> dict[str, float]:
     """A ticket by itself."""
-    keys = Keys(period=1, newest=1, secrets=(os.urandom(SECRET_BYTES),))
+    keys = TicketKeyring(period=1, newest=1, secrets=(os.urandom(SECRET_BYTES),))
     chunk_id = os.urandom(16)
     ticket = keys.maker("client")(chunk_id)
     work = {

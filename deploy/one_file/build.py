@@ -1,6 +1,7 @@
-"""`make dist`: FileGrid with Python and all that it needs, as the one file dist/filegrid.
+"""`make dist`: build dist/filegrid, a single executable with Python and all dependencies.
 
-PyInstaller makes a folder of them. Here that is put behind launcher.c, which unpacks it once.
+PyInstaller collects them in a folder. This script appends that folder to the compiled launcher.c,
+which unpacks it on first use.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ TARGET = ROOT / "dist" / "filegrid"
 
 RECORD = struct.Struct("=QII")
 TRAILER = struct.Struct("=Q24s8s")
-"""As launcher.c has them."""
+"""These layouts must match the structs in launcher.c."""
 
 
 def packed(folder: Path) -> bytes:
-    """All files of a folder, as launcher.c reads them."""
+    """Serialize the files of a folder in the format that launcher.c reads."""
     pieces = []
     for path in sorted(folder.rglob("*")):
         mode = path.lstat().st_mode
@@ -40,20 +41,20 @@ def packed(folder: Path) -> bytes:
 
 
 def pack() -> None:
-    """Have PyInstaller make the folder BUILD/program."""
+    """Run PyInstaller to create the folder BUILD/program."""
     folders = [f"--workpath={BUILD / 'work'}", f"--distpath={BUILD}"]
     command = [sys.executable, "-m", "PyInstaller", "-y", "--log-level=WARN", *folders]
     subprocess.run([*command, str(HERE / "filegrid.spec")], check=True)
 
 
 def join() -> None:
-    """Make one file of it."""
+    """Compile the launcher and append the program to it."""
     launcher = BUILD / "launcher"
     compiler = [os.environ.get("CC", "cc"), "-O2", "-Wall", "-Wextra", "-static", "-s"]
     subprocess.run([*compiler, "-o", str(launcher), str(HERE / "launcher.c")], check=True)
     program, start = packed(BUILD / "program"), launcher.read_bytes()
     build = f"{__version__}-{hashlib.sha256(program).hexdigest()[:8]}".encode()
-    assert len(build) < 24, "the launcher has no room for this version"
+    assert len(build) < 24, "the version is too long for the launcher's trailer"
     TARGET.parent.mkdir(exist_ok=True)
     TARGET.unlink(missing_ok=True)  # it may be running
     TARGET.write_bytes(start + program + TRAILER.pack(len(start), build, b"FGPACKED"))

@@ -1,16 +1,19 @@
-"""Where the program enters that is one file: it is `filegrid`, and by its first argument also what
-an environment of Python has programs of its own for (filegrid/deploy/executables.py)."""
+"""The entry point of the single-file executable.
+
+It runs `filegrid`, or twistd or shell completion if the first argument selects them (see
+filegrid/deploy/executables.py).
+"""
 
 import multiprocessing
 import os
 import sys
 
-# Other programs, such as fusermount3, are not to find our libraries.
+# Child programs, such as fusermount3, must not load the bundled libraries.
 folders = os.environ.pop("LD_LIBRARY_PATH", "").split(":")
 if others := ":".join(one for one in folders if one != sys._MEIPASS):
     os.environ["LD_LIBRARY_PATH"] = others
 
-# `filegrid simulate` starts processes of its own.
+# `filegrid simulate` starts worker processes.
 multiprocessing.set_executable(os.environ.get("FILEGRID_FILE", sys.executable))
 multiprocessing.freeze_support()
 

@@ -1,1 +1,1 @@
-"""Access keys, chunk tickets and certificate revocations, as all nodes share them."""
+"""Authentication code that all nodes share: access keys, chunk tickets and revocations."""

@@ -1,9 +1,10 @@
-"""Keys for programs and people without a certificate, as S3's clients use them.
+"""S3-style access keys for programs and people without a certificate.
 
-An *access key* says who asks, a *secret key* proves it. What a client signs is checked with a key
-that is derived from the secret and is good for one day, region and service: "Signature Version 4",
-https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html. So only
-heads know secrets; a gateway is told what it needs for a day.
+The *access key* identifies the caller, and the *secret key* authenticates it. Signatures are
+verified with a signing key that is derived from the secret and is valid for one day, region and
+service (Signature Version 4,
+https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html). Only
+the heads hold secret keys; gateways receive the daily signing keys.
 """
 
 from __future__ import annotations
@@ -19,19 +20,19 @@ from filegrid.model import Identity, Role
 
 ACCESS_KEY_LETTERS = 20
 SECRET_KEY_LETTERS = 40
-"""Some 238 bits. Letters and digits alone: nothing has to be quoted in a shell or a URL."""
+"""The length of a secret key, about 238 bits. It is alphanumeric, so it never needs quoting."""
 
-_OF_ACCESS_KEYS = string.ascii_uppercase + string.digits
-_OF_SECRETS = string.ascii_letters + string.digits
+_ACCESS_KEY_ALPHABET = string.ascii_uppercase + string.digits
+_SECRET_ALPHABET = string.ascii_letters + string.digits
 
 _LINK = "link:"
-"""What no access key begins with."""
+"""The prefix that marks a share link token. No access key starts with it."""
 
 _HOLDER = re.compile(r"([A-Za-z0-9._-]{1,64})@([0-9]{1,12})")
 
 
 class Key(NamedTuple):
-    """What its holder needs."""
+    """An access key with its name and secret."""
 
     name: str
     access_key: str
@@ -39,19 +40,19 @@ class Key(NamedTuple):
 
 
 def make_key(name: str) -> Key:
-    """A new one, which nobody can guess."""
+    """Generate a random access key and secret."""
     return Key(
         name,
-        access_key="".join(secrets.choice(_OF_ACCESS_KEYS) for _ in range(ACCESS_KEY_LETTERS)),
-        secret_key="".join(secrets.choice(_OF_SECRETS) for _ in range(SECRET_KEY_LETTERS)),
+        access_key="".join(secrets.choice(_ACCESS_KEY_ALPHABET) for _ in range(ACCESS_KEY_LETTERS)),
+        secret_key="".join(secrets.choice(_SECRET_ALPHABET) for _ in range(SECRET_KEY_LETTERS)),
     )
 
 
 def signing_key(secret_key: str, date: str, region: str, service: str) -> bytes:
-    """What requests of this day (``YYYYMMDD``) are signed with; 32 bytes.
+    """Derive the 32-byte signing key for a day (``YYYYMMDD``), region and service.
 
-    Whoever is shown a secret itself, as in HTTP's basic authentication, checks it by comparing this
-    with what a head says.
+    A gateway that receives the secret itself, as in HTTP basic authentication, verifies it by
+    deriving this key and comparing it with the one from a head.
     """
     key = f"AWS4{secret_key}".encode()
     for part in (date, region, service, "aws4_request"):
@@ -59,28 +60,28 @@ def signing_key(secret_key: str, date: str, region: str, service: str) -> bytes:
     return key
 
 
-def as_asker(holder: Identity) -> str:
-    """What a gateway says in the place of an access key of somebody who showed it a certificate."""
+def encode_holder(holder: Identity) -> str:
+    """Encode a certificate holder as the string that a gateway sends instead of an access key."""
     return f"{holder.name}@{holder.valid_from}"
 
 
-def holder_of(asker: str, grid_id: str) -> Identity | None:
-    """Whom :func:`as_asker` said; None where it is an access key.
+def decode_holder(caller: str, grid_id: str) -> Identity | None:
+    """Decode the result of :func:`encode_holder`, or return None for anything else.
 
-    Through a gateway he is a client, whatever his certificate is: it lends nobody the rights of an
-    operator.
+    The identity always has the client role, whatever the certificate says: a gateway never conveys
+    operator privileges.
     """
-    found = _HOLDER.fullmatch(asker)
+    found = _HOLDER.fullmatch(caller)
     if found is None:
         return None
     return Identity(grid_id, Role.CLIENT, found[1], valid_from=int(found[2]))
 
 
-def as_link(token: str) -> str:
-    """What a gateway says in the place of an access key of somebody who has a link."""
+def encode_link(token: str) -> str:
+    """Encode a share link token as the string that a gateway sends instead of an access key."""
     return f"{_LINK}{token}"
 
 
-def token_of(asker: str) -> str | None:
-    """What :func:`as_link` was told; None where it is something else."""
-    return asker.removeprefix(_LINK) if asker.startswith(_LINK) else None
+def decode_link(caller: str) -> str | None:
+    """Decode the result of :func:`encode_link`, or return None for anything else."""
+    return caller.removeprefix(_LINK) if caller.startswith(_LINK) else None

@@ -1,9 +1,9 @@
-"""Whose certificates open nothing any more, as one process knows it.
+"""The certificate revocation list of one process.
 
-A revocation is a name and a time: it holds for every certificate of this name that is valid from
-then on, or from earlier. So it also meets copies that nobody remembers, and what is issued later
-under the same name opens again. Every connection is judged by it when it is made, whether TLS
-resumed a session for it or not, and those that are up when the list changes.
+A revocation is a name and a time. It covers every certificate with that name whose validity starts
+at or before that time, including copies that are not on record. A certificate issued later under
+the same name is valid. The list is checked for every new connection, including resumed TLS
+sessions, and for all open connections whenever it changes.
 """
 
 from __future__ import annotations
@@ -19,19 +19,19 @@ from filegrid.model import Identity
 from filegrid.protocol.wire import access_pb2 as wire
 
 VALID_BEFORE_SECONDS = 24 * 3600
-"""Certificates are valid from so long before they were issued on: clocks may be behind."""
+"""How far certificates are backdated, to allow for clocks that are behind."""
 
-GOODBYE_SECONDS = 1.0
-"""What a peer that is cut off has to read why; less than it could do harm in."""
+CLOSE_GRACE_SECONDS = 1.0
+"""How long a revoked peer has to read the error before its connection is cut."""
 
 MAX_SEEN = 4096
-"""Names that are remembered; for more, the clocks alone say which certificates are old."""
+"""The number of names whose newest certificate is tracked. Others rely on clocks alone."""
 
 _NO_STATE = 0
 
 
-class Ended(Protocol):
-    """A connection, as far as it is judged here."""
+class RevocableConnection(Protocol):
+    """A connection that can be closed when its peer is revoked."""
 
     @property
     def peer(self) -> Identity: ...
@@ -40,19 +40,19 @@ class Ended(Protocol):
 
 
 class Revocations:
-    """The list, and the connections of this process.
+    """The revocation list, and the open connections to check against it.
 
-    :ivar state: tells this list from others; 0 of an empty one.
+    :ivar state: a fingerprint of the list; 0 if it is empty.
     """
 
     def __init__(self) -> None:
         self.state = _NO_STATE
         self._until: dict[str, int] = {}
-        self._links: dict[Ended, None] = {}  # in order: every run is alike
+        self._links: dict[RevocableConnection, None] = {}  # ordered, for determinism
         self._seen: LruCache[str, int] = LruCache(MAX_SEEN)
 
     def check(self, peer: Identity) -> None:
-        """:raises NotPermitted: where the peer's certificate was revoked."""
+        """Raise NotPermitted if the peer's certificate has been revoked."""
         self._remember(peer)
         until = self._until.get(peer.name)
         if until is not None and peer.valid_from <= until:
@@ -61,34 +61,34 @@ class Revocations:
                 advice="ask an operator for a new one",
             )
 
-    def watch(self, link: Ended) -> None:
-        """Close this connection once its peer is revoked; until :meth:`forget`."""
+    def watch(self, link: RevocableConnection) -> None:
+        """Close `link` if its peer is revoked, until :meth:`forget` is called."""
         self._links[link] = None
 
-    def forget(self, link: Ended) -> None:
+    def forget(self, link: RevocableConnection) -> None:
         self._links.pop(link, None)
 
     def newest(self, name: str) -> int | None:
-        """From when the newest certificate of this name is valid that came here; None: none did."""
+        """Return the validity start of the newest certificate seen for `name`, or None."""
         return self._seen.peek(name)
 
     def take(self, revocations: Iterable[wire.Revocation]) -> None:
-        """Put this list in place of the one before, and close the connections that it ends."""
+        """Replace the list, and close the connections of revoked peers."""
         self._until = {one.name: one.until for one in revocations}
-        self.state = _state_of(self._until)
+        self.state = _fingerprint(self._until)
         for link in list(self._links):
             try:
                 self.check(link.peer)
             except NotPermitted as error:
-                link.close(error, within_seconds=GOODBYE_SECONDS)
+                link.close(error, within_seconds=CLOSE_GRACE_SECONDS)
 
     def _remember(self, peer: Identity) -> None:
         seen = self._seen.peek(peer.name)
         self._seen.put(peer.name, peer.valid_from if seen is None else max(seen, peer.valid_from))
 
 
-def _state_of(until: dict[str, int]) -> int:
-    """The same number for the same list, at every node."""
+def _fingerprint(until: dict[str, int]) -> int:
+    """Return a fingerprint of the list that is the same on every node."""
     if not until:
         return _NO_STATE
     text = "".join(f"{name} {seconds}\n" for name, seconds in sorted(until.items()))

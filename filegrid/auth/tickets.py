@@ -1,29 +1,30 @@
-"""Tickets: what a client shows to a chunk server, which need not ask a head then.
+"""Tickets: signed capabilities that let a chunk server authorize a client without asking a head.
 
-Where the grid has grants, chunk servers give and take bytes of clients only with one. The leading
-head hands them out: with a file's manifest one to read each chunk, and with the places for new
-chunks one to write those of the session.
+If the grid has grants, chunk servers serve a client's reads and writes only with a ticket. The
+leader issues a read ticket for each chunk in a manifest, and a write ticket for the session's
+chunks with each allocation.
 
-No clock says when a ticket ends. Time is a number, the *period*, which the leader raises in the
-state of the heads every few minutes, and which travels with heartbeats and with the tickets
-themselves. A ticket is good in the period in which it was made and in the next one. Where no head
-leads no ticket ends, nor can there be new ones.
+Expiry does not depend on clocks. The leader increments a counter, the *period*, in the replicated
+state every few minutes, and heartbeats and tickets carry it to the chunk servers. A ticket is valid
+in the period in which it was issued and in the next. Without a leader, no ticket expires and none
+is issued.
 
-It is made with a secret that heads and chunk servers share. A new one is told to all long before it
-is used, and the one before is still honoured: so a server that hears no leader for a day goes on
-with whoever has a ticket.
+Tickets are signed with a secret that heads and chunk servers share. A new secret is distributed
+long before it is used, and the previous one is still accepted, so a server that has no contact with
+a leader for a day keeps serving ticket holders.
 
 ======  =====  ============================================================================
-offset  bytes  what
+offset  bytes  field
 ======  =====  ============================================================================
-0       4      the period in which it was made, big-endian
-4       2      the lowest bits of the number of its secret, big-endian
-6       2      of BLAKE3 over the name of whom it is for: only so that an error can say more
-8       16     BLAKE3, keyed with the secret, over what follows
+0       4      the period of issue, big-endian
+4       2      the low 16 bits of the secret's number, big-endian
+6       2      a BLAKE3 prefix of the holder's name, used only for a better error message
+8       16     the MAC: BLAKE3, keyed with the secret
 ======  =====  ============================================================================
 
-The length of what it opens, in 4 bytes; what it opens: a chunk id, or a session's 8 bytes of the
-ids of its chunks; the ticket's first 8 bytes; the name in the certificate of whom it is for.
+The MAC covers the length of the scope (4 bytes), the scope, the ticket's first 8 bytes, and the
+name in the holder's certificate. The scope is a chunk id, or the 8-byte session prefix of chunk
+ids.
 """
 
 from __future__ import annotations
@@ -41,10 +42,10 @@ from filegrid.levels import RELEASES, Level
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 
 SECRET_BYTES = 32
-"""As BLAKE3 takes them."""
+"""The key size of BLAKE3."""
 
 LIFE_PERIODS = 2
-"""In which a ticket serves: the one in which it was made, and the next."""
+"""The number of periods in which a ticket is valid: that of its issue, and the next."""
 
 _HEAD = struct.Struct(">IH2s")
 _MAC_BYTES = 16
@@ -53,17 +54,17 @@ _LENGTH = struct.Struct(">I")
 _MAX_NUMBER = 1 << 16
 
 
-def session_part(chunk_id: bytes) -> bytes:
-    """What a ticket opens that is to write this chunk, and all others of its session."""
+def session_scope(chunk_id: bytes) -> bytes:
+    """Return the scope of a write ticket for this chunk and all others of its session."""
     return chunk_id[:8]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Keys:
-    """What tickets are made and checked with.
+class TicketKeyring:
+    """The period and secrets used to issue and verify tickets.
 
     :ivar newest: the number of the last secret.
-    :ivar secrets: the last one is for later, as soon as there are two.
+    :ivar secrets: oldest first. If there are several, the last is not yet used for signing.
     """
 
     period: int = 0
@@ -71,18 +72,20 @@ class Keys:
     secrets: tuple[bytes, ...] = ()
 
     def __bool__(self) -> bool:
-        """Whether there are any secrets."""
+        """Return whether there are any secrets."""
         return bool(self.secrets)
 
     @classmethod
-    def from_wire(cls, keys: TicketKeys) -> Keys:
+    def from_wire(cls, keys: TicketKeys) -> TicketKeyring:
         return cls(period=keys.period, newest=keys.newest, secrets=tuple(keys.secrets))
 
     def to_wire(self) -> TicketKeys:
         return TicketKeys(period=self.period, newest=self.newest, secrets=self.secrets)
 
     def maker(self, name: str) -> Callable[[bytes], bytes]:
-        """What makes tickets for the holder of a certificate; told what each is to open."""
+        """Return a function that issues a ticket to the certificate holder `name` for a given
+        scope.
+        """
         place = max(0, len(self.secrets) - 2)
         number = self.newest - (len(self.secrets) - 1 - place)
         who = name.encode()
@@ -91,30 +94,33 @@ class Keys:
         return lambda what: head + _mac(secret, what, rest)
 
     def check(self, ticket: bytes, what: bytes, name: str) -> int:
-        """See that a ticket opens something to the holder of a certificate.
+        """Verify that `ticket` gives the certificate holder `name` access to the scope `what`.
 
-        :returns: the period in which it was made: that one has begun.
-        :raises TicketRefused: where it does not.
-        :raises Unavailable: where it was made with a secret of which we have not heard.
+        :returns: the ticket's period, which the caller now knows to have begun.
+        :raises TicketRefused: if the ticket is missing, expired or invalid.
+        :raises Unavailable: if it was signed with a secret that this server has not received yet.
         """
         if len(ticket) != _TICKET_BYTES:
             raise TicketRefused(
-                "a head's ticket is missing",
-                advice=f"clients have them from release {RELEASES[Level.RIGHTS]} on",
+                "the access ticket is missing",
+                advice=f"clients send tickets from release {RELEASES[Level.RIGHTS]} on",
             )
         period: int
         period, number, hint = _HEAD.unpack_from(ticket)
         age = (self.newest - number) % _MAX_NUMBER
         if period + LIFE_PERIODS <= self.period or len(self.secrets) <= age < _MAX_NUMBER // 2:
-            raise TicketRefused("its ticket has ended")
+            raise TicketRefused("the access ticket has expired")
         if age >= _MAX_NUMBER // 2:
-            raise Unavailable("this server has heard no leading head for too long")
+            raise Unavailable(
+                "cannot verify the access ticket because this server has had no contact with a "
+                "leader for too long"
+            )
         who = name.encode()
         if hint != _hint(who):
-            raise TicketRefused("its ticket is for another client")
+            raise TicketRefused("the access ticket was issued to another client")
         mac = _mac(self.secrets[-1 - age], what, ticket[: _HEAD.size] + who)
         if not compare_digest(mac, ticket[_HEAD.size :]):
-            raise TicketRefused("its ticket is for something else")
+            raise TicketRefused("the access ticket is not valid for this request")
         return period
 
 

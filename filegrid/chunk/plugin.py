@@ -7,7 +7,7 @@ from twisted.application.service import IService
 
 from filegrid.chunk.service import ChunkServer, open_chunk_server
 from filegrid.model import Role
-from filegrid.service.node import NodeService, Opening
+from filegrid.service.node import NodeArguments, NodeService
 from filegrid.service.options import ServiceOptions
 
 
@@ -30,7 +30,7 @@ def make_service(options: Options) -> IService:
     )
 
 
-def _open(opening: Opening) -> ChunkServer:
+def _open(opening: NodeArguments) -> ChunkServer:
     return open_chunk_server(
         opening.runtime,
         opening.settings,

@@ -14,7 +14,7 @@ from dataclasses import replace
 
 from twisted.logger import Logger
 
-from filegrid.auth.tickets import Keys, session_part
+from filegrid.auth.tickets import TicketKeyring, session_scope
 from filegrid.errors import GridError
 from filegrid.formats import TICKETS
 from filegrid.model import CHUNK_SERVERS, HEADS, Identity
@@ -53,7 +53,7 @@ class TicketChecker:
         self._path = path
         self._seconds = seconds
         self._storing = threading.Lock()
-        self._stored = self._keys = Keys()
+        self._stored = self._keys = TicketKeyring()
         self._refusals: dict[tuple[str, str], float] = {}
 
     @property
@@ -82,7 +82,7 @@ class TicketChecker:
 
         :returns: whether :meth:`store` must be called.
         """
-        current = Keys.from_wire(keys)
+        current = TicketKeyring.from_wire(keys)
         if bool(current) is not bool(self._keys):
             _log.info(
                 "clients now need {what} to access chunks",
@@ -120,7 +120,7 @@ class TicketChecker:
     def check_writer(self, peer: Identity, chunk_id: bytes, ticket: bytes) -> None:
         """Check that a peer may write a chunk. The errors are those of :meth:`check_reader`."""
         if self.needs_ticket(peer):
-            self._check(peer, session_part(chunk_id), ticket, chunk_id)
+            self._check(peer, session_scope(chunk_id), ticket, chunk_id)
 
     def _check(self, peer: Identity, what: bytes, ticket: bytes, chunk_id: bytes) -> None:
         try:
@@ -141,12 +141,12 @@ class TicketChecker:
         _log.info("denied {peer} access to a chunk: {reason}", peer=peer, reason=error.what)
 
 
-def _encode(keys: Keys) -> bytes:
+def _encode(keys: TicketKeyring) -> bytes:
     body = keys.to_wire().SerializeToString()
     return header.encode(_MAGIC, _FORMAT_VERSION, body, header.FRONT_BYTES + len(body))
 
 
-def _decode(content: bytes, path: str) -> Keys:
+def _decode(content: bytes, path: str) -> TicketKeyring:
     body = header.decode(
         content,
         _MAGIC,
@@ -156,4 +156,4 @@ def _decode(content: bytes, path: str) -> Keys:
         advice="move this file aside and restart; any client can read chunks from this server "
         "until the leader sends the keys again",
     )
-    return Keys.from_wire(TicketKeys.FromString(body))
+    return TicketKeyring.from_wire(TicketKeys.FromString(body))

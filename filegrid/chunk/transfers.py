@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
-from filegrid.auth.tickets import session_part
+from filegrid.auth.tickets import session_scope
 from filegrid.chunk import small_batch
 from filegrid.chunk.inventory import Inventory
 from filegrid.chunk.load import Meter
@@ -144,7 +144,7 @@ class Transfers:
     async def store(self, caller: Caller, request: wire.StoreChunks) -> wire.Stored:
         """Store a batch of small chunks. Respond once they are durable on this server (R16)."""
         chunks = [Chunk.from_wire(one.chunk) for one in request.chunks]
-        for chunk_id in {session_part(chunk.id): chunk.id for chunk in chunks}.values():
+        for chunk_id in {session_scope(chunk.id): chunk.id for chunk in chunks}.values():
             self._tickets.check_writer(caller.peer, chunk_id, request.ticket)
         size = sum(chunk.length for chunk in chunks)
         if size > small_batch.MAX_BYTES or len(chunks) > small_batch.MAX_CHUNKS:
@@ -363,7 +363,7 @@ class Transfers:
 
     @answers(READERS, wire.InspectChunks)
     async def inspect(self, caller: Caller, request: wire.InspectChunks) -> wire.Inspection:
-        """Report the location of each replica, and verify it if the request asks for that." """
+        """Report the location of each replica, and verify it if the request asks for that."""
         if len(request.chunk_ids) > MAX_INSPECTED:
             raise InvalidRequest(f"at most {MAX_INSPECTED} chunks can be inspected at once")
         for chunk_id, ticket in zip_longest(request.chunk_ids, request.tickets, fillvalue=b""):

@@ -1,4 +1,4 @@
-"""The command line: which subcommand is meant, and the options that all of them share."""
+"""The `filegrid` command: subcommand dispatch, the main help page and the global options."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 import click
 
 from filegrid import __version__
-from filegrid.cli.common.output import BROKEN_PIPE, INTERRUPTED, Invocation, note, say_no_more
+from filegrid.cli.common.output import BROKEN_PIPE, INTERRUPTED, Invocation, discard_stdout, note
 
 _MODULES = {
     "backup": "backup discard-unknown",
@@ -44,41 +44,46 @@ _MODULES = {
     "transfers": "put get",
     "trash": "trash",
 }
-"""The commands, by the module of filegrid.cli that has them: one command loads one module. Each
-imports what it needs inside its functions, so that `filegrid --help` stays quick."""
+"""The commands in each module of filegrid.cli.commands. Running a command loads only its module.
+The modules import heavy dependencies inside functions, so that `filegrid --help` stays fast.
+"""
 
-_PLACES = {command: module for module, commands in _MODULES.items() for command in commands.split()}
+_MODULE_OF_COMMAND = {
+    command: module for module, commands in _MODULES.items() for command in commands.split()
+}
 
 _WITHOUT_GRID = (
     *("local_grid", "demo", "ca", "join", "restore", "rebuild", "simulate", "config", "completion"),
 )
-"""Those whose commands work on a folder of this machine, not as a client of a grid."""
+"""The modules whose commands do not connect to a grid as a client, and so take no global
+options.
+"""
 
 
 class Commands(click.Group):
-    """The subcommands of :data:`_MODULES`, loaded as they are asked for."""
+    """A group that loads the subcommands in :data:`_MODULES` on demand."""
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
-        place = _PLACES.get(cmd_name)
-        if place is None:
+        module_name = _MODULE_OF_COMMAND.get(cmd_name)
+        if module_name is None:
             return None
-        module = import_module(f"filegrid.cli.commands.{place}")
+        module = import_module(f"filegrid.cli.commands.{module_name}")
         command: click.Command = getattr(module, cmd_name.replace("-", "_"))
-        return command if place in _WITHOUT_GRID else with_shared_options(command)
+        return command if module_name in _WITHOUT_GRID else with_shared_options(command)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        return sorted(_PLACES)
+        return sorted(_MODULE_OF_COMMAND)
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
             return super().invoke(ctx)
-        except BrokenPipeError:  # click would end the process with 1
-            say_no_more()
+        except BrokenPipeError:  # click would exit with 1
+            discard_stdout()
             ctx.exit(BROKEN_PIPE)
 
 
 def _remember(ctx: click.Context, param: click.Parameter, value: Any) -> None:
-    if value is not None and value is not False:  # else what stands before the command holds
+    if value is not None and value is not False:  # else keep the value before the command
         setattr(ctx.ensure_object(Invocation), str(param.name), value)
 
 
@@ -89,8 +94,8 @@ def _shared_options() -> list[click.Option]:
             metavar="FILE",
             expose_value=False,
             callback=_remember,
-            help="The client's configuration.  [default: $FILEGRID_GRID, ./grid.toml or"
-            " ~/.config/filegrid/grid.toml]",
+            help="The client configuration file.  [default: $FILEGRID_GRID, ./grid.toml or "
+            "~/.config/filegrid/grid.toml]",
         ),
         click.Option(
             ["--timeout", "timeout_seconds"],
@@ -105,13 +110,14 @@ def _shared_options() -> list[click.Option]:
             is_flag=True,
             expose_value=False,
             callback=_remember,
-            help="Tell on standard error where the time went: here, at heads and chunk servers.",
+            help="Print a timing breakdown for the client, heads and chunk servers to standard "
+            "error.",
         ),
     ]
 
 
 def with_shared_options(command: click.Command) -> click.Command:
-    """Let the shared ones also stand behind the command's name, as people write them."""
+    """Make the global options valid after the command's name too."""
     if isinstance(command, click.Group):
         for child in command.commands.values():
             with_shared_options(child)
@@ -130,7 +136,7 @@ def with_shared_options(command: click.Command) -> click.Command:
 @click.version_option(__version__, prog_name="filegrid")
 @click.pass_context
 def cli(ctx: click.Context) -> None:
-    """A redundant, fast, private file store for a team with unreliable machines."""
+    """FileGrid: a fast, replicated file store that tolerates unreliable machines."""
     ctx.ensure_object(Invocation)
     if ctx.invoked_subcommand is None:
         note(ctx.get_help())
@@ -138,11 +144,11 @@ def cli(ctx: click.Context) -> None:
 
 
 def dispatch(arguments: list[str]) -> int:
-    """Run the subcommand that these name; its exit code, or that of wrong usage."""
+    """Run the subcommand in `arguments`, and return the exit code."""
     try:
         ended = cli.main(arguments, prog_name="filegrid", standalone_mode=False)
         return ended if isinstance(ended, int) else 0
-    except click.exceptions.Abort:  # what click makes of Ctrl-C
+    except click.exceptions.Abort:  # click raises this on Ctrl-C
         return INTERRUPTED
     except click.ClickException as error:
         where = error.ctx.command_path if isinstance(error, click.UsageError) and error.ctx else ""

@@ -13,11 +13,11 @@ from filegrid.cli.common.output import (
     BROKEN_PIPE,
     INTERRUPTED,
     TERMINATED,
+    discard_stdout,
     error_line,
-    escape_foreign,
+    escape_unencodable,
     exit_code,
     note,
-    say_no_more,
 )
 from filegrid.errors import GridError
 
@@ -38,7 +38,7 @@ def run(arguments: list[str]) -> int:
         note(error_line(error))
         return exit_code(error)
     except BrokenPipeError:
-        say_no_more()
+        discard_stdout()
         return BROKEN_PIPE
     except OSError as error:
         note(error_line(error))
@@ -53,7 +53,7 @@ def main() -> None:
     atexit.register(lambda: _end(code))
     # Unwind as after Ctrl-C, so that the heads need not wait for open uploads to time out.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(TERMINATED))
-    escape_foreign()
+    escape_unencodable()
     try:
         code = run(sys.argv[1:])
     except SystemExit as ended:  # raised by the SIGTERM handler

@@ -1,6 +1,6 @@
-"""The reference of settings and commands, in Markdown, made of what the code says of them.
+"""Generate the Markdown reference of all settings and commands.
 
-``make reference`` writes it to docs/reference.md; a test fails where that is out of date.
+``make reference`` writes it to docs/reference.md. A test fails if that file is out of date.
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ command that uses a grid.
 
 
 def reference() -> str:
-    """The whole document."""
+    """Return the whole document."""
     pieces = [
         _OPENING,
         _OF_SERVICES,
-        _table(["Setting", "Read by", "Default", "May be", "What it is"], _services()),
+        _table(["Setting", "Used by", "Default", "Valid values", "Description"], _services()),
         _OF_CLIENTS,
-        _table(["Setting", "Default", "May be", "What it is"], _clients()),
+        _table(["Setting", "Default", "Valid values", "Description"], _clients()),
         _OF_COMMANDS,
         *(_command(names, command) for names, command in _commands("filegrid", cli)),
     ]
@@ -66,17 +66,17 @@ def _services() -> Iterator[list[str]]:
     readers = {role: {key.dotted for key in keys(Settings, role)} for role in _ROLES}
     for key in keys(Settings):
         roles = [role for role in _ROLES if key.dotted in readers[role]]
-        everybody = len(roles) == len(_ROLES)
-        yield [f"`{key.dotted}`", "all" if everybody else ", ".join(roles), *_said_of(key)]
+        used_by_all = len(roles) == len(_ROLES)
+        yield [f"`{key.dotted}`", "all" if used_by_all else ", ".join(roles), *_describe(key)]
 
 
 def _clients() -> Iterator[list[str]]:
     for key in keys(ClientConfig):
-        yield [f"`{key.dotted}`", *_said_of(key)]
+        yield [f"`{key.dotted}`", *_describe(key)]
 
 
-def _said_of(key: SettingKey) -> list[str]:
-    default = "to be given" if key.required else f"`{_shown(key.default)}`"
+def _describe(key: SettingKey) -> list[str]:
+    default = "required" if key.required else f"`{_shown(key.default)}`"
     return [default, key.allowed, key.rule.help]
 
 
@@ -87,7 +87,7 @@ def _shown(default: object) -> str:
 
 
 def _commands(names: str, command: click.Command) -> Iterator[tuple[str, click.Command]]:
-    """All that can be run, with the words that run it."""
+    """Yield each runnable command with its full name."""
     if not isinstance(command, click.Group):
         yield names, command
         return
@@ -116,7 +116,7 @@ def _is_shared(option: click.Option) -> bool:
 
 
 def _prose(command: click.Command) -> str:
-    """The command's help: paragraphs as they are, and what click would not wrap as an example."""
+    """Convert a command's help to Markdown. Preformatted paragraphs become code blocks."""
     paragraphs = cleandoc(command.help or "").replace("\f", "").split("\n\n")
     return "\n\n".join(
         "```\n" + paragraph.removeprefix("\b\n") + "\n```"

@@ -1,6 +1,6 @@
-"""What programs need to use a grid on this machine through its gateway, as files for a shell.
+"""Write the environment files that point programs at the gateway of a local grid.
 
-``set -a; . DIR/s3.env`` and every program that speaks S3 finds the grid.
+After ``set -a; . DIR/s3.env``, any S3 client can use the grid.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ if TYPE_CHECKING:
     from filegrid.deploy.local_grid import LocalGrid
 
 KEY_NAME = "local"
-"""Of the key that `up` makes."""
+"""The name of the access key that `filegrid up` creates."""
 
 REGION = "eu-central-1"
-"""Any would do. But for the oldest ones boto3 signs links by version 2, which is out of use."""
+"""Any region works, but for the oldest regions boto3 presigns URLs with obsolete Signature V2."""
 
 _KEY_SECONDS = 30.0
 
 
 def write_environment(grid: LocalGrid) -> None:
-    """Write `web.env` and `s3.env`, with the key that is there already, or a new one.
+    """Write `web.env` and `s3.env`, reusing the existing access key or creating one.
 
-    :raises GridError: why the grid gives no key.
+    :raises GridError: if the key cannot be created.
     """
     gateways = grid.home.gateways
     if not gateways:
@@ -56,7 +56,7 @@ def write_environment(grid: LocalGrid) -> None:
 
 
 def read_environment(folder: Path) -> dict[str, str]:
-    """What both files in a folder say, as far as they are there."""
+    """Return the variables in a folder's `web.env` and `s3.env`, ignoring unreadable files."""
     values: dict[str, str] = {}
     for name in ("web.env", "s3.env"):
         with suppress(OSError, ValueError):
@@ -66,7 +66,7 @@ def read_environment(folder: Path) -> dict[str, str]:
 
 
 def _known_key(grid: LocalGrid) -> tuple[str, str] | None:
-    """That of an earlier `up`: its secret is nowhere else."""
+    """Return the access key that an earlier `filegrid up` saved, if any."""
     values = read_environment(grid.folder)
     access_key, secret_key = map(values.get, ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"))
     return (access_key, secret_key) if access_key and secret_key else None
@@ -76,10 +76,10 @@ async def _make_key(operator: GridClient) -> Key:
     from filegrid.client.rpc.feature_gates import need
     from filegrid.levels import Level
 
-    await need(operator.access.session, Level.RIGHTS)  # the heads of a new grid agree on it soon
+    await need(operator.access.session, Level.RIGHTS)  # a new grid reaches it soon
     try:
         return await operator.accounts.add_key(KEY_NAME)
-    except AlreadyExists:  # whoever had its secret has it no more
+    except AlreadyExists:  # the key exists, but its secret was lost
         return await operator.accounts.add_key(KEY_NAME, renew=True)
 
 

@@ -1,7 +1,8 @@
-"""How this installation starts its other programs.
+"""Locate the other programs of this installation.
 
-In an environment of Python they are files beside each other. The one file that `make dist` builds
-is all of them, by its first argument (deploy/one_file/main.py).
+In a Python environment, they are separate files in one folder. The single-file executable that
+`make dist` builds contains them all, and selects one by its first argument
+(deploy/one_file/main.py).
 """
 
 from __future__ import annotations
@@ -12,13 +13,13 @@ from pathlib import Path
 
 
 def one_file() -> str | None:
-    """Where that file is, which we run from; None in an environment of Python."""
+    """Return the path of the running single-file executable, or None in a Python environment."""
     if not getattr(sys, "frozen", False):
         return None
-    return os.environ.get("FILEGRID_FILE", sys.executable)  # its launcher says so
+    return os.environ.get("FILEGRID_FILE", sys.executable)  # set by the launcher
 
 
 def twistd() -> list[str]:
-    """What runs the services."""
+    """Return the command that runs twistd."""
     file = one_file()
     return [file, "twistd"] if file else [str(Path(sys.executable).parent / "twistd")]

@@ -1,4 +1,4 @@
-"""The gateways of a grid on one machine: their certificates, ports and settings."""
+"""Create the certificates, ports and settings of a local grid's gateways."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from filegrid.deploy.local_setup import GATEWAY_HOSTS, write_gateway_settings
 from filegrid.model import Role
 
 
-def keep_gateways(folder: Path, count: int) -> None:
-    """Have so many gateways from now on, of which the first stay as they are; none is started."""
+def set_gateway_count(folder: Path, count: int) -> None:
+    """Configure exactly `count` gateways, keeping existing ones unchanged. None is started."""
     home = load_home(folder)
     gateways = dict(list(home.gateways.items())[:count])
     for place in range(len(gateways), count):

@@ -1,15 +1,15 @@
-"""The folder of a whole grid on one machine: what is in it, and what it was made of.
+"""The layout of a local grid's home folder, and its description in home.json.
 
 ======================  ==========================================================
-``home.json``           what was made; written last, so a home with it is complete
-``ca/``                 the grid's authority
-``certificates/*.pem``  of each node, of one client and of one operator
+``home.json``           the grid's shape; written last, so it marks a complete home
+``ca/``                 the certificate authority
+``certificates/*.pem``  certificates for each node, one client and one operator
 ``etc/NODE.toml``       each node's settings
 ``nodes/NODE/``         each node's data
-``run/NODE.pid``        the process ids of nodes that run
+``run/NODE.pid``        the process ids of running nodes
 ``log/NODE.log``        the nodes' logs
-``grid.toml``           for clients; ``operator.toml`` for the operator
-``s3.env``              where S3 is, and a key for it; ``web.env`` where plain HTTPS is
+``grid.toml``           the client configuration; ``operator.toml`` is the operator's
+``s3.env``              the S3 endpoint and access key; ``web.env`` has the HTTPS URL
 ======================  ==========================================================
 """
 
@@ -29,12 +29,12 @@ from filegrid.storage.disk import RealDisk, replace_file
 FORMAT = HOME.newest
 
 MAX_HEADS = 7
-"""Every change waits for a majority of them."""
+"""The maximum number of heads. Every change waits for a majority of them."""
 
 MAX_HEALTH = 7
-"""Each talks to each, some times a second."""
+"""The maximum number of health nodes. Each contacts all others several times a second."""
 
-_OWN_TO_EACH_NODE = (
+_PER_NODE_SETTINGS = (
     "node.name",
     "node.data",
     "node.listen",
@@ -49,66 +49,74 @@ _OWN_TO_EACH_NODE = (
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Shape:
-    """What a grid is made of."""
+    """The node counts, ports and settings with which a local grid is created."""
 
     heads: int = 3
     health: int = 3
     chunk_servers: int = 5
     racks: int = 3
     base_port: int | None = None
-    """The first node's port, the others' follow; None: free ones."""
+    """The first of the nodes' consecutive ports, or None to pick free ports."""
     settings: dict[str, str] = field(default_factory=dict)
-    """Texts by ``section.key``."""
+    """Unparsed setting values by ``section.key``."""
 
     def __post_init__(self) -> None:
-        if self.chunk_servers < Grid().min_replicas:  # or it would never take a write
+        if self.chunk_servers < Grid().min_replicas:  # else no write could succeed
             self.settings.setdefault("grid.min_replicas", "1")
 
     def check(self) -> None:
-        """:raises InvalidRequest: where there can be no such grid."""
+        """Raise InvalidRequest if this shape is not valid."""
         if not 1 <= self.heads <= MAX_HEADS or self.heads % 2 == 0:
             raise InvalidRequest(
-                "a majority decides: an even number of heads outlives no more than one less",
+                "invalid number of heads",
                 f"--heads {self.heads}",
-                advice=f"take an odd number up to {MAX_HEADS}",
+                advice=f"use an odd number up to {MAX_HEADS}, because heads decide by majority",
             )
         if not 0 <= self.health <= MAX_HEALTH or (self.health and self.health % 2 == 0):
             raise InvalidRequest(
-                "a majority decides: an even number of health nodes outlives no more than one less",
+                "invalid number of health nodes",
                 f"--health {self.health}",
-                advice=f"take an odd number up to {MAX_HEALTH}, or 0 for none",
+                advice=f"use 0 or an odd number up to {MAX_HEALTH}, because health nodes decide "
+                "by majority",
             )
         if not self.racks >= 1:
-            raise InvalidRequest("a grid has a rack at least", f"--racks {self.racks}")
+            raise InvalidRequest("a grid needs at least one rack", f"--racks {self.racks}")
         if not 1 <= self.chunk_servers <= 1000:
             raise InvalidRequest(
-                "a grid on one machine has 1 to 1000", f"--chunk-servers {self.chunk_servers}"
+                "a local grid must have 1 to 1000 chunk servers",
+                f"--chunk-servers {self.chunk_servers}",
             )
         if self.base_port is not None and not 1 <= self.base_port <= 65536 - len(self.nodes()):
             raise InvalidRequest(
-                f"no room for {len(self.nodes())} ports from here", f"--base-port {self.base_port}"
+                f"the grid needs {len(self.nodes())} consecutive ports between 1 and 65535",
+                f"--base-port {self.base_port}",
             )
-        for own in _OWN_TO_EACH_NODE:
+        for own in _PER_NODE_SETTINGS:
             if own in self.settings:
-                raise InvalidRequest("is different for each node", f"--set {own}")
+                raise InvalidRequest(
+                    "this setting differs for each node and cannot be set for the whole grid",
+                    f"--set {own}",
+                )
         check_overrides(self.settings, "--set")
 
     def nodes(self) -> list[str]:
-        """Every node's name, heads first."""
+        """Return the names of all nodes, heads first."""
         counts = (("head", self.heads), ("health", self.health), ("chunk", self.chunk_servers))
         return [f"{role}-{number}" for role, count in counts for number in range(1, count + 1)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Home:
-    """What home.json says."""
+    """The contents of home.json."""
 
     shape: Shape
     ports: dict[str, int]
     created: bool = False
-    """Whether the head has started once: it never makes a second namespace (R1)."""
+    """Whether the namespace has been created. It must never be created a second time (R1)."""
     gateways: dict[str, int] = field(default_factory=dict)
-    """Their ports. They are no part of the shape: they come and go."""
+    """The gateways' ports by name. They are not part of the shape, because their number can
+    change.
+    """
 
 
 def role_of(node: str) -> str:
@@ -116,67 +124,73 @@ def role_of(node: str) -> str:
 
 
 def has_home(folder: Path) -> bool:
-    """Whether `folder` is the home of a grid."""
+    """Return whether `folder` is the home of a grid."""
     return (folder / "home.json").exists()
 
 
 def load_home(folder: Path) -> Home:
-    """:raises NoSuchPath: where `folder` is not the home of a grid."""
+    """Read home.json in `folder`.
+
+    :raises NoSuchPath: if `folder` is not the home of a grid.
+    """
     try:
         text = (folder / "home.json").read_text(encoding="utf-8")
     except (FileNotFoundError, NotADirectoryError):
         raise NoSuchPath(
-            "is not the home of a grid", str(folder), advice="make one: filegrid up --home DIR"
+            "this folder is not the home of a grid",
+            str(folder),
+            advice="create one with: filegrid up --home DIR",
         ) from None
     try:
         document = json.loads(text)
         if document["format"] != FORMAT:
             raise UnsupportedVersion(
-                f"is of format {document['format']}, and this release reads {FORMAT}",
+                f"the file has format version {document['format']}, but this release reads "
+                f"version {FORMAT}",
                 str(folder / "home.json"),
-                advice="use the release that made it",
+                advice="use the release that created the grid",
             )
         return Home(
             shape=Shape(**document["shape"]),
             ports=document["ports"],
             created=document["created"],
-            gateways=document.get("gateways", {}),  # none before the second release
+            gateways=document.get("gateways", {}),  # absent in 0.1.0
         )
     except (ValueError, KeyError, TypeError) as error:
-        raise InvalidRequest(f"is damaged: {error}", str(folder / "home.json")) from None
+        raise InvalidRequest(f"the file is damaged ({error})", str(folder / "home.json")) from None
 
 
 def save_home(folder: Path, home: Home) -> None:
-    """Write home.json in one durable step."""
+    """Write home.json atomically and durably."""
     text = json.dumps({"format": FORMAT, **asdict(home)}, indent=2)
     replace_file(RealDisk(), str(folder / "home.json"), text.encode())
 
 
 def check_same(home: Home, given: Mapping[str, object], settings: Mapping[str, str]) -> None:
-    """Refuse flags that contradict the home.
+    """Reject flags that contradict those that the grid was created with.
 
-    :param given: fields of :class:`Shape` that were said; None where not.
+    :param given: the :class:`Shape` fields from the command line, with None for those not given.
     """
     for name, value in given.items():
         made_with = getattr(home.shape, name)
         if value is not None and value != made_with:
             flag = "--" + name.replace("_", "-")
             raise InvalidRequest(
-                f"this grid was made with {'none' if made_with is None else made_with}",
+                f"this grid was created with {'the default' if made_with is None else made_with}",
                 f"{flag} {value}",
-                advice="leave the flag out, or make another grid",
+                advice="omit the flag, or create another grid",
             )
     check_overrides(settings, "--set")
     for dotted, value in settings.items():
         if settings_of(settings)[dotted] != settings_of(home.shape.settings).get(dotted):
             raise InvalidRequest(
-                "this grid was made with another value",
+                "this grid was created with a different value",
                 f"--set {dotted}={value}",
-                advice="change it in etc/NODE.toml and start the nodes again",
+                advice="change it in etc/NODE.toml and restart the nodes",
             )
 
 
 def settings_of(texts: Mapping[str, str]) -> dict[str, Toml]:
-    """The values of texts that :func:`check_overrides` let pass."""
+    """Parse setting values that :func:`check_overrides` has already validated."""
     known = {key.dotted: key for key in keys(Settings)}
     return {dotted: parse_text(known[dotted], text) for dotted, text in texts.items()}

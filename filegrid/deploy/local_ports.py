@@ -1,4 +1,4 @@
-"""Ports for the nodes of a grid on one machine."""
+"""Choose and check ports for the nodes of a local grid."""
 
 from __future__ import annotations
 
@@ -12,18 +12,20 @@ from filegrid.errors import Unavailable
 HOST = "127.0.0.1"
 
 _PORTS = range(15000, 32000)
-"""Below what Linux gives to outgoing connections (32768 to 60999): one of those could take the
-port of a node that is stopped for a while."""
+"""Ports below Linux's ephemeral range (32768 to 60999), so that an outgoing connection cannot take
+the port of a stopped node.
+"""
 
 _held: list[socket.socket] = []
-"""Those found are bound until this process ends, so that no grid which is made at the same time
-gets them. Whoever sets SO_REUSEADDR, as nodes do, can listen nevertheless."""
+"""The chosen ports stay bound until this process exits, so that a grid created concurrently cannot
+pick them. Nodes can still listen on them, because they set SO_REUSEADDR.
+"""
 
 
 def free_ports(count: int, *, given: Iterable[int] = ()) -> list[int]:
-    """Ports of this machine that nobody has.
+    """Return `count` unused local ports.
 
-    :param given: to nodes that may be stopped now; they are left out.
+    :param given: ports to exclude because they belong to nodes that may be stopped.
     """
     found: list[int] = []
     others = sorted(set(_PORTS).difference(given))
@@ -42,24 +44,26 @@ def free_ports(count: int, *, given: Iterable[int] = ()) -> list[int]:
             _held.append(probe)
             found.append(port)
     if len(found) < count:
-        raise Unavailable(f"fewer than {count} ports are free", HOST, advice="give --base-port")
+        raise Unavailable(
+            f"fewer than {count} ports are free", HOST, advice="choose ports with --base-port"
+        )
     return found
 
 
 def check_ports(ports: Iterable[int]) -> None:
-    """Find out before a grid is made whether its nodes could listen.
+    """Check that the ports are free before a grid is created.
 
-    :raises Unavailable: where one is taken.
+    :raises Unavailable: if a port is in use.
     """
     for port in ports:
         with socket.socket() as probe:
-            # As listeners do: connections that ended a moment ago are no obstacle.
+            # Match what listeners do, so that connections in TIME_WAIT do not count.
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             try:
                 probe.bind((HOST, port))
             except OSError as error:
                 raise Unavailable(
-                    f"cannot listen here: {error.strerror}",
+                    f"cannot listen on this address ({error.strerror})",
                     f"{HOST}:{port}",
-                    advice="give another --base-port",
+                    advice="choose a different --base-port",
                 ) from None

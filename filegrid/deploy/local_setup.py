@@ -1,4 +1,4 @@
-"""Making the folder of a whole grid on one machine; nothing is started here."""
+"""Create the home folder of a local grid, without starting any node."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 GATEWAY_HOSTS = (HOST, "localhost")
 """The host names in the certificate of a local gateway."""
 
-_MAKING = ".making"
+_STAGING = ".making"
 
 
 def make_home(
@@ -32,47 +32,49 @@ def make_home(
     previous_home: PreviousHome | None = None,
     fill: Callable[[Path], None] = lambda _: None,
 ) -> Home:
-    """Make the folder of a new grid; nothing is started.
+    """Create the home folder of a new grid.
 
-    All is made in a corner and moved into place, so that what an interrupted run leaves behind
-    can be told from a grid.
+    The files are built in a staging folder and then moved into place, so that the remains of an
+    interrupted run are not mistaken for a grid.
 
-    :param previous_home: what an earlier grid leaves to this one.
-    :param fill: puts more into the corner, once the rest is there.
-    :raises InvalidRequest: where there can be no such grid; nothing was made.
-    :raises AlreadyExists: where `folder` holds anything.
+    :param previous_home: a lost grid whose certificates, settings and chunks are taken over.
+    :param fill: called with the staging folder to add more files, once the rest is in place.
+    :raises InvalidRequest: if the shape is invalid. Nothing is created in that case.
+    :raises AlreadyExists: if `folder` is not empty.
     """
     shape.check()
     folder.mkdir(parents=True, exist_ok=True)
-    shutil.rmtree(folder / _MAKING, ignore_errors=True)
+    shutil.rmtree(folder / _STAGING, ignore_errors=True)
     held = sorted(path.name for path in folder.iterdir())
     if held:
         raise AlreadyExists(
-            f"is not empty: it holds {held[0]}", str(folder), advice="choose a new folder"
+            f"the folder is not empty (it contains {held[0]})",
+            str(folder),
+            advice="choose a new folder",
         )
     home = Home(
         shape=shape,
         ports=(previous_home and previous_home.ports) or _ports(shape),
-        created=previous_home is not None,  # none of its heads is to make a namespace (R1)
+        created=previous_home is not None,  # no head may create a new namespace (R1)
         gateways=previous_home.gateways if previous_home is not None else {},
     )
-    corner = folder / _MAKING
+    staging = folder / _STAGING
     for name in ("etc", "nodes", "run", "log"):
-        (corner / name).mkdir(mode=0o700, parents=True)
-    grid_id = _write_certificates(corner, home, previous_home)
-    _write_configurations(corner, home, grid_id)
+        (staging / name).mkdir(mode=0o700, parents=True)
+    grid_id = _write_certificates(staging, home, previous_home)
+    _write_configurations(staging, home, grid_id)
     try:
         if previous_home is not None:
-            previous_home.leave_settings(corner)
-            previous_home.leave_chunks(corner)
-        fill(corner)
+            previous_home.copy_settings(staging)
+            previous_home.copy_chunks(staging)
+        fill(staging)
     except BaseException:
         if previous_home is not None:
             previous_home.take_back()
         raise
-    for path in sorted(corner.iterdir()):
+    for path in sorted(staging.iterdir()):
         path.rename(folder / path.name)
-    corner.rmdir()
+    staging.rmdir()
     save_home(folder, home)
     return home
 
@@ -85,12 +87,11 @@ def _ports(shape: Shape) -> dict[str, int]:
 
 
 def _write_certificates(folder: Path, home: Home, previous_home: PreviousHome | None) -> str:
-    """Make the authority and everybody's certificate, as far as they are not inherited; return the
-    grid's id."""
+    """Create the authority and any certificates that were not inherited. Return the grid id."""
     from filegrid.net.pki.authority import Authority
 
     grid_id = previous_home.grid_id if previous_home is not None else uuid.uuid4().hex
-    inherited = previous_home is not None and previous_home.leave_certificates(folder)
+    inherited = previous_home is not None and previous_home.copy_certificates(folder)
     if not inherited:
         Authority.create(authority_folder(folder), grid_id)
     holders = [(Role(role_of(node)), node) for node in (*home.shape.nodes(), *home.gateways)]
@@ -163,7 +164,7 @@ def _node_sections(
 
 
 def tls_section(folder: Path, base: Path, name: str) -> dict[str, Toml]:
-    """Paths relative to `base`: a grid's folder can be moved as a whole."""
+    """Return the [tls] section for `name`, with relative paths so that the home can be moved."""
     up = "" if base == folder else "../"
     certificate = certificate_file(folder, name).relative_to(folder)
     authority = (authority_folder(folder) / "ca.pem").relative_to(folder)

@@ -1,4 +1,4 @@
-"""Where a new node listens, and where others reach it."""
+"""Choose the listening and advertised addresses of a new node."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from filegrid.start import check_port
 
 _FIRST_PORT = {Role.HEAD: 7101, Role.CHUNK: 7201, Role.HEALTH: 7301, Role.GATEWAY: 7401}
 _PORTS = 99
-"""Tried from the first on: there may be more nodes on one machine."""
+"""The number of consecutive ports to try, since one machine may run several nodes."""
 
-_SAY = "say --address HOST:PORT"
+_ADDRESS_ADVICE = "specify one with --address HOST:PORT"
 
 
 def find_address(role: Role, heads: Sequence[Address]) -> Address:
-    """The address of this machine on its way to the heads, and a port that is free.
+    """Return the local address that routes to the heads, with a free port.
 
-    :raises Unavailable: where there is none.
+    :raises Unavailable: if there is no such address or port.
     """
     host = _own_host(heads)
     for port in range(_FIRST_PORT[role], _FIRST_PORT[role] + _PORTS):
@@ -29,14 +29,16 @@ def find_address(role: Role, heads: Sequence[Address]) -> Address:
         except Unavailable:
             continue
         return Address(host, port)
-    raise Unavailable(f"no port from {_FIRST_PORT[role]} on is free", host, advice=_SAY)
+    raise Unavailable(
+        f"no free port was found at or above {_FIRST_PORT[role]}", host, advice=_ADDRESS_ADVICE
+    )
 
 
 def listen_for(address: Address) -> Address:
-    """Where to listen so that others reach this machine at `address`.
+    """Return the address to listen on so that other nodes can connect to `address`.
 
-    That is all that it has where the address is a name, which may mean something else in here than
-    outside, or where somebody else has it and passes on what comes.
+    This is the wildcard address if `address` is a host name, which may resolve differently on this
+    machine, or if it belongs to another machine that forwards connections.
     """
     if _is_ours(address.host):
         return address
@@ -48,11 +50,13 @@ def _own_host(heads: Sequence[Address]) -> str:
         try:
             family, where = _look_up(head)
             with socket.socket(family, socket.SOCK_DGRAM) as probe:
-                probe.connect(where)  # sends nothing: it only finds the way
+                probe.connect(where)  # sends nothing; it only selects a route
                 return str(probe.getsockname()[0])
         except OSError:
             continue
-    raise Unavailable("this machine has no address on the way to the heads", advice=_SAY)
+    raise Unavailable(
+        "this machine has no address with a route to the heads", advice=_ADDRESS_ADVICE
+    )
 
 
 def _is_ours(host: str) -> bool:
@@ -75,7 +79,7 @@ def _is_v6(host: str) -> bool:
 
 
 def _look_up(address: Address) -> tuple[socket.AddressFamily, tuple[object, ...]]:
-    """An IPv4 address where there is one."""
+    """Resolve an address, preferring IPv4."""
     found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_DGRAM)
     family, _, _, _, where = min(found, key=lambda one: one[0] != socket.AF_INET)
     return family, where

@@ -1,13 +1,12 @@
-"""The folder of one node or user on a machine that belongs to a grid.
+"""The home folder of a node or user that has joined a grid.
 
 ========================  ====================================================================
-``certificate.pem``       its certificate and key (0600)
-``ca.pem``                by which it knows the others
-``ROLE.toml``             the settings of a head, chunk server or health node; of users
-                          ``grid.toml``
+``certificate.pem``       the certificate and private key (mode 0600)
+``ca.pem``                the CA certificate, used to verify peers
+``ROLE.toml``             a node's settings; a user has ``grid.toml`` instead
 ``data/``                 a node's data
-``filegrid-ROLE.service`` a unit for systemd that starts the node
-``joining.pem``           the new key, while the grid has not certified it
+``filegrid-ROLE.service`` a systemd unit that starts the node
+``joining.pem``           the new private key, until the grid has certified it
 ========================  ====================================================================
 """
 
@@ -45,16 +44,16 @@ _KEY = "joining.pem"
 
 
 class JoinedHome:
-    """Made before the grid is asked, so that nobody joins in vain.
+    """A new member's home. It is prepared first, so that a local error wastes no invitation.
 
-    :param address: where others are to reach a node; None finds one.
-    :param heads: of the grid.
-    :param settings: texts by ``section.key`` that the person gave.
-    :ivar key: of the node or user; the same one until it is certified.
-    :ivar address: where others are to reach a node; None of a user.
-    :ivar unit_file: for systemd, once all is written; None of a user.
-    :raises AlreadyExists: where somebody joined there already.
-    :raises InvalidRequest: where address or settings cannot be used.
+    :param address: the node's advertised address, or None to choose one.
+    :param heads: the addresses of the grid's heads.
+    :param settings: the user's unparsed setting values by ``section.key``.
+    :ivar key: the member's private key. Retries reuse it until it is certified.
+    :ivar address: the node's advertised address, or None for a user.
+    :ivar unit_file: the systemd unit once it has been written, or None for a user.
+    :raises AlreadyExists: if the folder already belongs to a member.
+    :raises InvalidRequest: if the address or the settings are invalid.
     """
 
     def __init__(
@@ -76,19 +75,21 @@ class JoinedHome:
         if role not in USERS:
             self.address = Address.parse(address) if address else find_address(role, heads)
         elif address or settings:
-            raise InvalidRequest(f"{role.value}s have no address and no settings of a node")
+            raise InvalidRequest(f"--address and --set apply only to nodes, not to {role.value}s")
         for name in (CERTIFICATE, AUTHORITY, self.config_file.name):
             is_begun = (self._folder / _KEY).exists() and name != CERTIFICATE
             if (self._folder / name).exists() and not is_begun:
                 raise AlreadyExists(
-                    "somebody joined here already", str(folder / name), advice="name a new folder"
+                    "this folder has already been used to join a grid",
+                    str(folder / name),
+                    advice="choose a new folder",
                 )
         self.key = self._load_key()
 
     def fill(self, enrolled: Enrolled) -> list[str]:
-        """Write all files, the certificate last: until then this can be done again.
+        """Write all files. The certificate comes last, so that an interrupted call can be repeated.
 
-        :returns: the command with which it goes on.
+        :returns: the command that the user should run next.
         """
         authority = x509.load_der_x509_certificate(enrolled.authority)
         chain = [x509.load_der_x509_certificate(one) for one in enrolled.certificates]
@@ -128,7 +129,7 @@ class JoinedHome:
             "tls.authority": AUTHORITY,
         }
         if identity.role is Role.HEALTH and "node.health" not in self._settings:
-            values["node.health"] = _with(enrolled.health, Peer(identity.name, address))
+            values["node.health"] = _add_health_peer(enrolled.health, Peer(identity.name, address))
         write_atomically(self.config_file, fill_sample(role, values).encode(), mode=0o644)
         settings = load(self.config_file, role)
         if identity.role is Role.CHUNK:
@@ -140,7 +141,9 @@ class JoinedHome:
         return [*twistd(), service, "--config", str(self.config_file)]
 
     def _values(self, role: str, shared: Mapping[str, str]) -> dict[str, Toml]:
-        """What the grid and the person say, as far as nodes of this role and release read it."""
+        """Merge the grid's and the user's settings, keeping those that this role and release
+        use.
+        """
         texts = {**shared, **self._settings}
         return {
             key.dotted: parse_text(key, texts[key.dotted])
@@ -149,7 +152,9 @@ class JoinedHome:
         }
 
     def _load_key(self) -> Key:
-        """That of an earlier try, whose answer may have been lost, or a new one."""
+        """Load the key of an earlier attempt, whose reply may have been lost, or generate a new
+        one.
+        """
         file = self._folder / _KEY
         try:
             found = load_pem_private_key(file.read_bytes(), None)
@@ -157,7 +162,7 @@ class JoinedHome:
             found = ec.generate_private_key(ec.SECP256R1())
             write_atomically(file, key_to_pem(found), mode=0o600)
         except (TypeError, ValueError):
-            raise InvalidRequest("is damaged", str(file), advice="remove it") from None
+            raise InvalidRequest("the key file is damaged", str(file), advice="remove it") from None
         assert isinstance(found, ec.EllipticCurvePrivateKey)  # written above
         return found
 
@@ -165,9 +170,9 @@ class JoinedHome:
 def create(
     folder: Path, name: str, address: str, settings: Mapping[str, str]
 ) -> tuple[list[str], Path, Path]:
-    """A new grid: its authority, its first head and an operator; nothing is started.
+    """Create a new grid's authority, first head and operator, without starting anything.
 
-    :returns: how the head is started, its unit for systemd, and the operator's configuration.
+    :returns: the command that starts the head, its systemd unit, and the operator's configuration.
     """
     home = JoinedHome(folder, Role.HEAD, address=address, heads=(), settings=settings)
     authority = Authority.create(authority_folder(folder), uuid.uuid4().hex)
@@ -194,16 +199,20 @@ def create(
     return command, home.unit_file, config
 
 
-def _with(peers: Sequence[str], peer: Peer) -> list[str]:
-    """All health nodes; says so where the others do not know this one."""
+def _add_health_peer(peers: Sequence[str], peer: Peer) -> list[str]:
+    """Return the list of health nodes including `peer`, and warn if the grid does not list it
+    yet.
+    """
     if str(peer) not in peers:
-        note(f"name it in node.health of every head and health node, and start those anew: {peer}")
+        note(f"add {peer} to node.health on every head and health node, and restart them")
     others = [str(one) for one in map(Peer.parse, peers) if one.name != peer.name]
     return [*others, str(peer)]
 
 
 def _make_data(settings: Settings, identity: Identity) -> None:
-    """What --create does: from now on an empty folder is a disk that is not mounted."""
+    """Create the data folders as --create would. From then on, an empty one is an unmounted
+    disk.
+    """
     for path in (settings.node.data, *settings.node.disks):
         DataFolder.open(
             RealDisk(), str(path), identity=identity, create=True, rng=random.SystemRandom()

@@ -1,8 +1,8 @@
-"""What an earlier grid on this machine leaves to one that is restored or rebuilt.
+"""Carry the data of a lost local grid over to a restored or rebuilt one.
 
-Nothing of the old home is changed. Chunks never change either, so the new home has them as further
-names of the same files (hard links), which take no space and no time; where the new home is on
-another file system they are copied. Everything else of a chunk server is copied.
+The old home is never modified. Chunk files are immutable, so the new home hard-links them, which
+takes no time or space; across file systems they are copied. A chunk server's other files are always
+copied.
 """
 
 from __future__ import annotations
@@ -26,20 +26,20 @@ from filegrid.model import Role
 from filegrid.storage.data_folder import NODE_FILE
 from filegrid.storage.disk import RealDisk
 
-_LEFT_BEHIND = ("tmp", "quarantine", "lock")
-"""Of a chunk server's data: what was never finished, what is damaged, and what only locks."""
+_NOT_COPIED = ("tmp", "quarantine", "lock")
+"""The entries of a chunk server's data folder that are not carried over."""
 
 _SEALED = "chunks"
-"""The folder whose files never change."""
+"""The folder whose files are immutable."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreviousHome:
-    """The folder of a grid whose heads are lost.
+    """The home folder of a grid whose heads are lost.
 
-    :ivar home: what it was made of; None where that is lost too.
-    :ivar chunk_servers: the data folders of chunk servers, by name.
-    :ivar made: folders of the new grid that are outside of its own.
+    :ivar home: the contents of home.json, or None if that is lost too.
+    :ivar chunk_servers: the chunk servers' data folders, by name.
+    :ivar made: the folders that were created for the new grid outside its home.
     """
 
     folder: Path
@@ -50,18 +50,24 @@ class PreviousHome:
 
     @classmethod
     def find(cls, folder: Path) -> PreviousHome:
-        """:raises NoSuchPath: where there is no chunk server's data.
-        :raises InvalidRequest: where a chunk server runs on its data.
-        :raises WrongGrid: where the data is of several grids.
+        """Inspect the old home in `folder`.
+
+        :raises NoSuchPath: if it has no chunk server data.
+        :raises InvalidRequest: if a chunk server is running on the data.
+        :raises WrongGrid: if the data belongs to several grids.
         """
         folder = expand_home(folder).resolve()
         found = dict(_data_folders(folder / "nodes"))
         servers = {name: path for name, (_, path) in found.items()}
         if not servers:
-            raise NoSuchPath("holds no data of a chunk server (nodes/chunk-1, ...)", str(folder))
+            raise NoSuchPath(
+                "the folder contains no chunk server data (nodes/chunk-1, ...)", str(folder)
+            )
         grids = sorted({grid_id for grid_id, _ in found.values()})
         if len(grids) > 1:
-            raise WrongGrid(f"holds data of several grids: {', '.join(grids)}", str(folder))
+            raise WrongGrid(
+                f"the folder contains data of several grids: {', '.join(grids)}", str(folder)
+            )
         return cls(
             folder=folder,
             grid_id=grids[0],
@@ -71,7 +77,7 @@ class PreviousHome:
 
     @property
     def shape(self) -> Shape:
-        """What the new grid is made of: the same, as far as that is known."""
+        """The shape for the new grid: that of the old one, as far as it is known."""
         if self.home is not None:
             return self.home.shape
         tails = [name.removeprefix("chunk-") for name in self.chunk_servers]
@@ -79,7 +85,7 @@ class PreviousHome:
 
     @property
     def ports(self) -> dict[str, int] | None:
-        """The same, so that whoever knows the old grid's addresses finds the new one."""
+        """The old grid's ports, which the new grid reuses so that existing clients can find it."""
         return self.home.ports if self.home is not None else None
 
     @property
@@ -94,9 +100,9 @@ class PreviousHome:
 
     @property
     def highest_lineage(self) -> int:
-        """Of the heads that a chunk server ever obeyed (R12).
+        """The highest lineage that any chunk server has accepted commands from (R12).
 
-        :raises IntegrityError: where that is damaged.
+        :raises IntegrityError: if a fence file is damaged.
         """
         from filegrid.chunk.fence import Fence
 
@@ -109,28 +115,30 @@ class PreviousHome:
 
     @property
     def had_grants(self) -> bool:
-        """Whether a chunk server asked clients for tickets when it ran last.
+        """Whether any chunk server required tickets when it last ran.
 
-        :raises IntegrityError: where what it kept of that is damaged.
+        :raises IntegrityError: if a ticket key file is damaged.
         """
         from filegrid.chunk.ticket_check import TicketChecker
 
-        gates = [
+        checkers = [
             TicketChecker(RealDisk(), str(path / "tickets"), lambda: 0.0)
             for path in self.chunk_servers.values()
         ]
-        for gate in gates:
-            gate.load()
-        return any(gate.is_closed for gate in gates)
+        for checker in checkers:
+            checker.load()
+        return any(checker.is_closed for checker in checkers)
 
     def chunk_folders(self, home: Path) -> list[Path]:
-        """All in which the new home has chunks, once they are left to it."""
+        """Return all chunk folders of the new grid. Call this after :meth:`copy_chunks`."""
         return [*(home / "nodes" / name for name in self.chunk_servers), *self.made]
 
-    # What goes into the folder of the new grid
+    # Copying into the new grid's home
 
-    def leave_certificates(self, target: Path) -> bool:
-        """Whether there was an authority to leave, with certificates that it issued."""
+    def copy_certificates(self, target: Path) -> bool:
+        """Copy the authority and its certificates to `target`. Return whether there was an
+        authority.
+        """
         old = authority_folder(self.folder)
         if not (old / "ca.pem").exists():
             return False
@@ -140,8 +148,8 @@ class PreviousHome:
             shutil.copytree(certificates, certificate_file(target, "any").parent)
         return True
 
-    def leave_settings(self, target: Path) -> None:
-        """Settings as they were last, also where somebody changed them since the grid was made."""
+    def copy_settings(self, target: Path) -> None:
+        """Copy the current settings files, including any edits since the grid was created."""
         if self.home is None:
             return
         nodes = [f"etc/{node}.toml" for node in self.nodes]
@@ -149,9 +157,11 @@ class PreviousHome:
             if (self.folder / file).exists():
                 shutil.copy2(self.folder / file, target / file)
 
-    def leave_chunks(self, target: Path) -> None:
-        """The data of every chunk server, after the settings: none of these must name a folder of
-        the old grid."""
+    def copy_chunks(self, target: Path) -> None:
+        """Link or copy every chunk server's data, and point the copied settings at the new folders.
+
+        Call this after :meth:`copy_settings`.
+        """
         for name, path in self.chunk_servers.items():
             _inherit(path, target / "nodes" / name)
         for settings in sorted((target / "etc").glob("*.toml")):
@@ -160,13 +170,15 @@ class PreviousHome:
             document: dict[str, dict[str, Any]] = read_toml(settings)
             own = {**document["node"], "data": f"../nodes/{settings.stem}"}
             if own.get("disks"):
-                own["disks"] = self._leave_disks(settings.name)
+                own["disks"] = self._copy_disks(settings.name)
             if own != document["node"]:
                 document["node"] = own
                 settings.write_text(write_toml(document), encoding="utf-8")
 
-    def _leave_disks(self, settings: str) -> list[str]:
-        """The further disks of a chunk server, each in a second folder."""
+    def _copy_disks(self, settings: str) -> list[str]:
+        """Link or copy each additional disk of a chunk server into a new folder, and return
+        those.
+        """
         from filegrid.config.settings import load
 
         left = []
@@ -176,49 +188,51 @@ class PreviousHome:
                 _inherit(disk, self.made[-1])
                 left.append(str(self.made[-1]))
             else:
-                note(f"warning: {disk}: this disk is not there, and is left out")
+                note(f"warning: {disk}: skipped because the disk is missing")
         return left
 
     def take_back(self) -> None:
-        """There will be no new grid: remove what is outside of its folder."""
+        """Remove the folders created outside the new home, after a failure."""
         for folder in self.made:
             shutil.rmtree(folder, ignore_errors=True)
 
 
 def _data_folders(nodes: Path) -> Iterator[tuple[str, tuple[str, Path]]]:
-    """The chunk servers whose data is there: name, grid id, folder."""
+    """Yield the name, grid id and folder of each chunk server whose data is present."""
     for file in sorted(nodes.glob("*/node")):
         try:
-            said = json.loads(file.read_text(encoding="utf-8"))
-            name, role, grid_id = said["name"], said["role"], said["grid_id"]
+            identity = json.loads(file.read_text(encoding="utf-8"))
+            name, role, grid_id = identity["name"], identity["role"], identity["grid_id"]
         except (OSError, ValueError, KeyError, TypeError) as error:
-            note(f"left out: {file.parent}: its file 'node' cannot be understood ({error})")
+            note(f"skipped {file.parent}: cannot parse its 'node' file ({error})")
             continue
         if name != file.parent.name:
-            raise InvalidRequest(f"is of {role} {name}", str(file))
+            raise InvalidRequest(
+                f"the folder's name does not match its owner, {role} {name}", str(file)
+            )
         if role == Role.CHUNK.value:
             _refuse_used(file.parent)
             yield name, (grid_id, file.parent)
 
 
 def _refuse_used(folder: Path) -> None:
-    """:raises InvalidRequest: where a process has this data open."""
+    """Raise InvalidRequest if a process has this data folder locked."""
     lock = folder / "lock"
     try:
         if lock.exists():
             RealDisk().lock(str(lock)).close()
     except BlockingIOError:
         raise InvalidRequest(
-            "a chunk server runs on this data", str(folder), advice="stop it first"
+            "a chunk server is running on this data", str(folder), advice="stop it first"
         ) from None
 
 
 def _inherit(source: Path, target: Path) -> None:
-    """All that counts of a chunk server's data, durably."""
+    """Durably link or copy a chunk server's data folder."""
     target.mkdir(mode=0o700, parents=True, exist_ok=True)
-    for entry in sorted(source.iterdir(), key=Path.is_dir):  # who it is of comes first
-        if entry.name in _LEFT_BEHIND or entry == target or (entry / NODE_FILE).exists():
-            continue  # the last is the further disk of another grid
+    for entry in sorted(source.iterdir(), key=Path.is_dir):  # identity files first
+        if entry.name in _NOT_COPIED or entry == target or (entry / NODE_FILE).exists():
+            continue  # a folder with a node file is an additional disk of another grid
         if entry.is_dir():
             work = _link if entry.name == _SEALED else _copy
             shutil.copytree(entry, target / entry.name, copy_function=work)
@@ -229,7 +243,10 @@ def _inherit(source: Path, target: Path) -> None:
 
 
 def _folder_beside(disk: Path) -> Path:
-    """A new one on the same file system, as links need it: within, where that is mounted here."""
+    """Create a folder on the same file system as `disk`, as hard links require.
+
+    It is next to `disk` if possible, and otherwise inside it, as when `disk` is a mount point.
+    """
     parent = disk.parent
     if parent.stat().st_dev != disk.stat().st_dev or not os.access(parent, os.W_OK):
         parent = disk
@@ -239,19 +256,19 @@ def _folder_beside(disk: Path) -> Path:
 def _link(source: str, target: str) -> None:
     try:
         os.link(source, target)
-    except OSError:  # another file system, or one without links
+    except OSError:  # a different file system, or one without hard links
         _copy(source, target)
 
 
 def _copy(source: str, target: str) -> None:
-    """Durably; what a disk cannot read is left out, as others have replicas of it."""
+    """Copy a file durably. Skip it on an I/O error, since other servers have replicas."""
     try:
         shutil.copyfile(source, target)
     except OSError as error:
         if error.errno != errno.EIO:
             raise
         Path(target).unlink(missing_ok=True)
-        note(f"left out: {source}: {error.strerror}")
+        note(f"skipped {source}: {error.strerror}")
         return
     shutil.copymode(source, target)
     descriptor = os.open(target, os.O_RDONLY)

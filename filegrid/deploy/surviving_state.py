@@ -1,5 +1,4 @@
-"""What is left of a lost grid's names: with heads whose data is there, and in the backups that the
-grid kept on its own chunk servers."""
+"""Find a lost grid's metadata in surviving heads and in automatic backups on its chunk servers."""
 
 from __future__ import annotations
 
@@ -23,19 +22,23 @@ if TYPE_CHECKING:
     from filegrid.protocol.wire.access_pb2 import Revocation
 
 
-Found: TypeAlias = tuple[BackupHeader, Callable[[int, int], bytes]]
-"""A backup that was checked, or a head's state that is read like one: what it says of itself, and
-up to so many of its bytes from an offset on, the header's page with them."""
+MetadataSource: TypeAlias = tuple[BackupHeader, Callable[[int, int], bytes]]
+"""A verified backup, or a head's state presented as one: its header, and a function that reads
+(length, offset). Offsets include the header page.
+"""
 
 
-def history(header: BackupHeader) -> tuple[int, int, int]:
-    """How far it had come. The log of a later epoch has all that was ever answered, however long
-    that of a leader grew which nobody followed any more."""
+def recency(header: BackupHeader) -> tuple[int, int, int]:
+    """Return a sort key that orders metadata from oldest to newest.
+
+    The epoch ranks above the index: a later epoch's log has every acknowledged change, even if a
+    deposed leader's log is longer.
+    """
     return header.lineage, header.epoch, header.index
 
 
 def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
-    """Open a chunk server's data, and add what its chunks say to the salvage."""
+    """Open a chunk server's data folder, and add its chunk headers to `salvage`."""
     from filegrid.chunk.store import Store
     from filegrid.storage.disk import RealDisk
 
@@ -44,12 +47,12 @@ def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
         try:
             salvage.add(store.header(chunk.id))
         except GridError as error:
-            note(f"left out: {error}")
+            note(f"skipped: {error}")
     return store
 
 
-def revoked(folders: Iterable[Path]) -> list[Revocation]:
-    """Whose certificates were revoked, as the chunk servers know whose folders these are."""
+def stored_revocations(folders: Iterable[Path]) -> list[Revocation]:
+    """Return the certificate revocations stored in these chunk server folders."""
     from filegrid.net.revocation_list import read_revoked
     from filegrid.storage.disk import RealDisk
 
@@ -58,28 +61,27 @@ def revoked(folders: Iterable[Path]) -> list[Revocation]:
         try:
             found += read_revoked(RealDisk(), str(folder))
         except GridError as error:
-            note(f"left out: {one_line(error)}")
+            note(f"skipped: {one_line(error)}")
     return found
 
 
-def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[Found]:
-    """What the heads know whose data is there; of those that know the same, first the one that has
-    the contents of the most short files.
+def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[MetadataSource]:
+    """Return the state of each surviving head, those that lost the fewest inline files first.
 
-    :param scratch: an empty folder, in which copies of their states stay.
+    :param scratch: an empty folder that receives copies of the heads' data.
     """
     from filegrid.head.recovery.lineage import STATE
     from filegrid.head.recovery.survivor import catch_up
     from filegrid.storage.disk import RealDisk
 
-    found: list[tuple[int, Found]] = []
+    found: list[tuple[int, MetadataSource]] = []
     for state in sorted(nodes.glob(f"*/{STATE}")):
         folder = scratch / state.parent.name
         try:
             shutil.copytree(state.parent, folder)
             header, lost = catch_up(RealDisk(), str(folder))
         except (GridError, OSError, sqlite3.Error) as error:
-            note(f"left out: {state.parent}: {one_line(error)}")
+            note(f"skipped {state.parent}: {one_line(error)}")
             continue
         if header.grid_id == grid_id:
             found.append((lost, (header, partial(_read, folder / STATE))))
@@ -87,15 +89,15 @@ def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[Found]:
 
 
 def _read(state: Path, length: int, offset: int) -> bytes:
-    """As a backup is read: behind a header's page."""
+    """Read a head's state at backup offsets, which include a header page."""
     with state.open("rb") as file:
         file.seek(offset - HEADER_BYTES)
         return file.read(length)
 
 
-def newest(versions: Iterable[Version], stores: list[Store]) -> Found | None:
-    """The newest whole backup of those that the grid kept in itself."""
-    best: Found | None = None
+def newest_backup(versions: Iterable[Version], stores: list[Store]) -> MetadataSource | None:
+    """Return the newest complete automatic backup, or None."""
+    best: MetadataSource | None = None
     for version in versions:
         if not version.whole:
             continue
@@ -103,17 +105,17 @@ def newest(versions: Iterable[Version], stores: list[Store]) -> Found | None:
             read = _reading(version, stores)
             header = verify(read, f"backup {version.content_id.hex()}")
         except GridError as error:
-            note(f"left out: {error}")
+            note(f"skipped: {error}")
             continue
-        if best is None or history(header) > history(best[0]):
+        if best is None or recency(header) > recency(best[0]):
             best = header, read
     return best
 
 
 def _reading(version: Version, stores: list[Store]) -> Callable[[int, int], bytes]:
-    """Reads a whole version, from replicas that were checked.
+    """Return a function that reads a complete file version from verified replicas.
 
-    :raises GridError: where a chunk has no good replica.
+    :raises GridError: if a chunk has no good replica.
     """
     good = [(chunk, _good_replica(chunk, stores)) for chunk in version.runs[0]]
 
@@ -128,7 +130,7 @@ def _reading(version: Version, stores: list[Store]) -> Callable[[int, int], byte
 
 
 def _good_replica(chunk: Chunk, stores: list[Store]) -> Store:
-    trouble: GridError = NoSuchChunk("it is on no chunk server", chunk.id.hex())
+    trouble: GridError = NoSuchChunk("no chunk server has this chunk", chunk.id.hex())
     for store in stores:
         try:
             store.verify(chunk)

@@ -12,7 +12,7 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple
 
-from filegrid.auth.access_keys import as_asker, signing_key
+from filegrid.auth.access_keys import encode_holder, signing_key
 from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.http.messages import HttpError, Request
@@ -82,7 +82,7 @@ class Callers:
         """
         holder = request.identity
         if "authorization" not in request.headers and holder is not None and holder.role in USERS:
-            return self.acting_for(as_asker(holder))
+            return self.acting_for(encode_holder(holder))
         access_key, secret_key = _basic_credentials(request)
         today = datetime.fromtimestamp(self._client.runtime.wall_seconds(), timezone.utc)
         scope = (f"{today:%Y%m%d}", *_SCOPE)

@@ -12,7 +12,7 @@ from filegrid.http.connection import Connection
 from filegrid.model import Identity, Role
 from filegrid.net.transport.public_listener import PublicCredentials, PublicListener, PublicSide
 from filegrid.net.transport.records import Slabs
-from filegrid.service.node import NodeService, Opening
+from filegrid.service.node import NodeArguments, NodeService
 from filegrid.service.options import ServiceOptions
 
 
@@ -31,7 +31,7 @@ def make_service(options: Options) -> IService:
     )
 
 
-def _open(opening: Opening) -> Gateway:
+def _open(opening: NodeArguments) -> Gateway:
     settings = opening.settings
     credentials = PublicCredentials(settings.tls.certificate, settings.tls.authority)
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from filegrid.auth.access_keys import as_link
+from filegrid.auth.access_keys import encode_link
 from filegrid.client import GridClient, Share
 from filegrid.errors import (
     AlreadyExists,
@@ -66,7 +66,7 @@ class Shares:
     async def answer(self, request: Request) -> Answer:
         """:raises HttpError: why it is not done, in words that tell nothing of the grid."""
         token, _, rest = request.path.removeprefix(b"/share/").partition(b"/")
-        client = self._client.acting_for(as_link(token.decode("latin-1")))
+        client = self._client.acting_for(encode_link(token.decode("latin-1")))
         try:
             (share,) = await client.shares()
             names = split_path(path_of(b"/" + rest))

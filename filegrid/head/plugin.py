@@ -7,7 +7,7 @@ from twisted.application.service import IService
 from filegrid.head.service import Head
 from filegrid.head.startup import open_head
 from filegrid.model import Role
-from filegrid.service.node import NodeService, Opening
+from filegrid.service.node import NodeArguments, NodeService
 from filegrid.service.options import ServiceOptions
 from filegrid.service.requirements import check_sqlite
 
@@ -32,7 +32,7 @@ def make_service(options: Options) -> IService:
     )
 
 
-def _open(opening: Opening) -> Head:
+def _open(opening: NodeArguments) -> Head:
     return open_head(
         opening.runtime,
         opening.settings,

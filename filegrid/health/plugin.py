@@ -6,7 +6,7 @@ from twisted.application.service import IService
 
 from filegrid.health.service import HealthNode, open_health_node
 from filegrid.model import Role
-from filegrid.service.node import NodeService, Opening
+from filegrid.service.node import NodeArguments, NodeService
 from filegrid.service.options import ServiceOptions
 
 
@@ -24,7 +24,7 @@ def make_service(options: Options) -> IService:
     )
 
 
-def _open(opening: Opening) -> HealthNode:
+def _open(opening: NodeArguments) -> HealthNode:
     return open_health_node(
         opening.runtime,
         opening.settings,

@@ -1,8 +1,8 @@
-"""What services write into their logs: an event a line, as text or as JSON.
+"""The log format of the services: one event per line, as text or JSON.
 
-What an event tells may come from anybody: the name of a file, what a peer says. So whatever is not
-printable is escaped, and no text of a user can end a line, or begin one. Tracebacks, which have
-several lines, are indented in text.
+Events can contain untrusted text, such as file names and messages from peers. Unprintable
+characters are therefore escaped, so that such text cannot end a line or forge one. In the text
+format, the lines of a traceback are indented.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from zope.interface import implementer
 from filegrid.errors import printable
 from filegrid.trace import current
 
-MAX_LETTERS = 4000
-"""Of the text of an event; the rest is left out."""
-MAX_TRACEBACK_LETTERS = 20_000
-"""Of a traceback; its end tells more than its beginning."""
+MAX_TEXT_CHARS = 4000
+"""The maximum length of an event's text. The rest is truncated."""
+MAX_TRACEBACK_CHARS = 20_000
+"""The maximum length of a traceback. Its end is kept, because that is the most useful part."""
 
 FILE_BYTES = 1_000_000
 MAX_FILES = 100
-"""After so many bytes a log file is set aside; the oldest of so many goes then."""
+"""A log file is rotated at FILE_BYTES, and this many old files are kept."""
 
 
 @implementer(ILogObserver)
 class LogLines:
-    """Writes them.
+    """A log observer that writes one line per event.
 
-    :param node: the name of this one, which each line has: logs of many nodes are read together.
+    :param node: the node's name. Every line includes it, so that logs can be merged.
     """
 
     def __init__(self, out: TextIO | LogFile, node: str, *, as_json: bool) -> None:
@@ -51,7 +51,7 @@ class LogLines:
     def _text(self, event: LogEvent) -> str:
         source, level, request = _source(event), _level(event), _request(event)
         named = f"{self._node} {source}#{level}" + (f" {request}" if request else "")
-        lines = [f"{formatTime(event.get('log_time'))} [{named}] {printable(_said(event))}"]
+        lines = [f"{formatTime(event.get('log_time'))} [{named}] {printable(_message(event))}"]
         lines += [f"\t{printable(line)}" for line in _traceback(event).splitlines()]
         return "".join(f"{line}\n" for line in lines)
 
@@ -63,29 +63,29 @@ class LogLines:
             "level": _level(event),
             "request": _request(event),
             "source": _source(event),
-            "text": _said(event),
-            "seconds": event.get("seconds"),  # of a request that was slow
+            "text": _message(event),
+            "seconds": event.get("seconds"),  # the duration of a slow request
             "traceback": _traceback(event),
         }
         return f"{json.dumps({key: value for key, value in document.items() if value})}\n"
 
 
-def _said(event: LogEvent) -> str:
+def _message(event: LogEvent) -> str:
     text = formatEvent(event)
-    left_out = len(text) - MAX_LETTERS
-    return text if left_out <= 0 else f"{text[:MAX_LETTERS]}... and {left_out} more letters"
+    left_out = len(text) - MAX_TEXT_CHARS
+    return text if left_out <= 0 else f"{text[:MAX_TEXT_CHARS]}... and {left_out} more characters"
 
 
 def _traceback(event: LogEvent) -> str:
     failure = event.get("log_failure")
     if not isinstance(failure, Failure):
         return ""
-    return failure.getTraceback()[-MAX_TRACEBACK_LETTERS:]
+    return failure.getTraceback()[-MAX_TRACEBACK_CHARS:]
 
 
 def _source(event: LogEvent) -> str:
     namespace = str(event.get("log_namespace") or "-")
-    return "twisted" if namespace == "log_legacy" else namespace  # as its oldest parts say it
+    return "twisted" if namespace == "log_legacy" else namespace  # Twisted's legacy log API
 
 
 def _level(event: LogEvent) -> str:
@@ -94,16 +94,17 @@ def _level(event: LogEvent) -> str:
 
 
 def _request(event: LogEvent) -> str:
-    """The id of the request that was being worked on."""
+    """Return the id of the request during which the event was logged."""
     trace = current()
     return str(event.get("request") or (trace.name if trace is not None else ""))
 
 
 def observer(twistd: Mapping[str, Any], node: str, *, as_json: bool) -> ILogObserver | None:
-    """What writes where this twistd was told to log; None where that is no place for lines, or
-    somebody named an observer of his own.
+    """Return an observer that writes to twistd's log destination.
 
-    :param twistd: its options.
+    Return None if twistd logs to syslog or to a custom observer.
+
+    :param twistd: twistd's parsed options.
     """
     if twistd.get("syslog") or twistd.get("logger"):
         return None
@@ -112,11 +113,11 @@ def observer(twistd: Mapping[str, Any], node: str, *, as_json: bool) -> ILogObse
         sys.stdout.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]
         return LogLines(sys.stdout, node, as_json=as_json)
     if name == "-":
-        return None  # which twistd refuses, as nobody would see it
+        return None  # twistd rejects logging to stdout as a daemon
     file = LogFile.fromFullPath(
         name or "twistd.log", rotateLength=FILE_BYTES, maxRotatedFiles=MAX_FILES
     )
-    if not signal.getsignal(signal.SIGUSR1):  # which twistd's own files obey as well
+    if not signal.getsignal(signal.SIGUSR1):  # rotate on SIGUSR1, as twistd does
         signal.signal(signal.SIGUSR1, lambda *_: _rotate(file))
     return LogLines(file, node, as_json=as_json)
 

@@ -1,11 +1,11 @@
-"""One node for whoever watches it alone: ``/metrics``, ``/health/live`` and ``/health/ready``.
+"""A node's own monitoring endpoints: ``/metrics``, ``/health/live`` and ``/health/ready``.
 
-It is for supervisors and for Prometheus where no gateway runs, and off unless it has an address. On
-an address of this machine alone it speaks plain HTTP with everybody who is there. On any other it
-speaks HTTPS, and tells its figures only to who shows a certificate of the grid.
+They serve supervisors, and Prometheus if no gateway runs, and are off unless node.monitor is set.
+On a loopback address, they use plain HTTP without authentication. On any other address, they use
+HTTPS, and ``/metrics`` requires a certificate of the grid.
 
-Its metrics have other names than those that a gateway tells of all nodes: nothing counts twice
-where both are read.
+The metric names differ from those that a gateway exports for all nodes, so nothing is counted twice
+if both are scraped.
 """
 
 from __future__ import annotations
@@ -33,29 +33,30 @@ from filegrid.net.transport.records import Slabs
 from filegrid.runtime import Runtime
 
 MAX_CONNECTIONS = 50
-"""Of a few that watch. For more, the oldest idle one has to go: who holds connections for nothing
-shall not make a supervisor believe that the node is dead."""
+"""The connection limit. Beyond it, the oldest idle connection is closed, so that idle clients
+cannot make the node look dead to its supervisor.
+"""
 
 
 @runtime_checkable
-class Watched(Protocol):
-    """What a node tells of itself; from memory, whatever its disk does."""
+class Monitored(Protocol):
+    """A node that reports its readiness and metrics from memory, even if its disk hangs."""
 
     def trouble(self) -> str:
-        """Why it cannot do its part now; empty where it can."""
+        """Return the reason why the node is not ready, or an empty string if it is."""
 
     def figures(self) -> Iterable[Family]: ...
 
 
 class Monitor:
-    """Of one node.
+    """The monitoring HTTP server of one node.
 
-    :param expires_ms: says when its certificate ends, since 1970.
-    :ivar started: whether the node has.
+    :param expires_ms: returns the expiry time of the node's certificate, in ms since 1970.
+    :ivar started: whether the node has finished starting.
     """
 
     def __init__(
-        self, runtime: Runtime, node: Watched, identity: Identity, expires_ms: Callable[[], int]
+        self, runtime: Runtime, node: Monitored, identity: Identity, expires_ms: Callable[[], int]
     ) -> None:
         self.started = False
         self._runtime = runtime
@@ -66,10 +67,12 @@ class Monitor:
         self._port: Any = None
 
     def listen(self, reactor: Any, address: Address, settings: Settings) -> None:
-        """:raises Unavailable: where the port is taken."""
+        """Start listening. Raise Unavailable if the port is in use."""
         if is_local(address):
             try:
-                self._port = reactor.listenTCP(address.port, _Plain(self), interface=address.host)
+                self._port = reactor.listenTCP(
+                    address.port, _PlainHttpFactory(self), interface=address.host
+                )
             except CannotListenError as error:
                 raise cannot_listen(address, error) from None
             return
@@ -88,9 +91,9 @@ class Monitor:
     def connect(
         self, peer: str, identity: Identity | None, *, is_local: bool = False
     ) -> Connection:
-        """:raises Busy: where too many watch already."""
+        """Accept a connection. Raise Busy if the limit is reached and none is idle."""
         if len(self._connections) >= MAX_CONNECTIONS and not make_room(self._connections):
-            raise Busy(f"{MAX_CONNECTIONS} watch this node already")
+            raise Busy(f"too many monitoring connections (the limit is {MAX_CONNECTIONS})")
 
         async def answer(request: Request) -> Answer:
             return self.answer(request, is_local=is_local)
@@ -110,54 +113,60 @@ class Monitor:
         self._connections.pop(connection, None)
 
     def answer(self, request: Request, *, is_local: bool) -> Answer:
-        """:raises HttpError: where it is not for whoever asks, or there is no such thing."""
+        """Handle a request. Raise HttpError if it is not permitted or the path is unknown."""
         if request.method not in ("GET", "HEAD"):
-            raise HttpError(405, "a node can only be looked at", [("Allow", "GET, HEAD")])
+            raise HttpError(405, "only GET and HEAD are allowed", [("Allow", "GET, HEAD")])
         if request.path == b"/metrics":
             self._check(request.identity, is_local)
             body = exposition(self._figures())
             return Answer(headers=[("Content-Type", CONTENT_TYPE)], body=body)
         if request.path == b"/health/ready":
-            trouble = self._node.trouble() if self.started else "it is starting"
+            trouble = self._node.trouble() if self.started else "the node is starting"
             if trouble:
                 raise HttpError(503, trouble)
         elif request.path != b"/health/live":
-            raise HttpError(404, "there are /metrics, /health/live and /health/ready")
+            raise HttpError(
+                404, "not found; the endpoints are /metrics, /health/live and /health/ready"
+            )
         return Answer(headers=[("Content-Type", "text/plain; charset=utf-8")], body=b"ok\n")
 
     def _check(self, identity: Identity | None, is_local: bool) -> None:
         if is_local:
             return
         if identity is None:
-            raise HttpError(403, "show a certificate of this grid")
+            raise HttpError(403, "a client certificate of this grid is required")
         try:
             self._runtime.revocations.check(identity)
         except NotPermitted as error:
             raise HttpError(403, str(error)) from None
 
     def _figures(self) -> Iterator[Family]:
-        info = Family("filegrid_own_info", "What there is to know of a node; always 1.")
+        info = Family(
+            "filegrid_own_info", "The node's role, name and release, as labels; always 1."
+        )
         info.add(1, role=self._identity.role.value, node=self._identity.name, release=__version__)
         yield info
         ready = self.started and not self._node.trouble()
-        yield sample("filegrid_own_ready", "Whether it can do its part.", ready)
+        yield sample("filegrid_own_ready", "Whether the node is ready to serve.", ready)
         ends = "filegrid_own_certificate_expires_timestamp_seconds"
-        yield sample(ends, "When its certificate ends.", self._expires_ms() / 1000 or None)
+        yield sample(
+            ends, "The expiry time of the node's certificate.", self._expires_ms() / 1000 or None
+        )
         yield from self._node.figures()
         yield self._runtime.tracer.calls.family()
         yield from process_figures()
 
 
 def is_local(address: Address) -> bool:
-    """Whether only this machine reaches it."""
+    """Return whether `address` is a loopback address."""
     try:
         return ip_address(address.host).is_loopback
     except ValueError:
         return address.host == "localhost"
 
 
-class _Plain(Factory):
-    """Connections from this machine."""
+class _PlainHttpFactory(Factory):
+    """The factory for plain HTTP connections on a loopback address."""
 
     noisy = False
 

@@ -1,4 +1,4 @@
-"""A node as a Twisted service: opened when it starts, ended in good order when it stops."""
+"""Run a node as a Twisted service, which opens it at startup and stops it cleanly."""
 
 from __future__ import annotations
 
@@ -22,24 +22,24 @@ from filegrid.net.reactor import detach_dns_lookups, make_runtime
 from filegrid.net.systemd import Supervisor
 from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.runtime import Runtime
-from filegrid.service.monitor import Monitor, Watched
+from filegrid.service.monitor import Monitor, Monitored
 from filegrid.start import check_port, fail_start
 
 
 class Node(Protocol):
-    """What a service of FileGrid is inside."""
+    """The interface that heads, chunk servers, health nodes and gateways implement."""
 
     def start(self) -> Coroutine[Deferred[Any], Any, None]: ...
 
     def stop(self) -> Coroutine[Deferred[Any], Any, None]: ...
 
     def renew(self, request: Renew) -> Coroutine[Deferred[Any], Any, Renewed]:
-        """Have a head sign the next certificate of this node."""
+        """Ask a head to sign this node's next certificate."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Opening:
-    """What a node is opened with."""
+class NodeArguments:
+    """The arguments with which a node is opened."""
 
     runtime: Runtime
     settings: Settings
@@ -50,22 +50,22 @@ class Opening:
 
 
 class NodeService(Service):
-    """A head, a chunk server, a health node or a gateway under twistd.
+    """The twistd service that runs a head, chunk server, health node or gateway.
 
-    What can be judged before twistd goes to the background is judged when this is made.
+    The constructor performs every check that is possible before twistd daemonizes.
 
-    :param open_node: opens the data folder and makes the node; it blocks.
-    :param create: whether a missing data folder, or grid, may be made.
-    :param config: the configuration file, beside which the node remembers the heads. A node
-        without one remembers them beside its certificate.
-    :raises GridError: one line: what is wrong, and what mends it.
+    :param open_node: a blocking function that opens the data folder and builds the node.
+    :param create: whether a missing data folder or grid may be created.
+    :param config: the configuration file, next to which the node stores the known heads. Without
+        one, they are stored next to the certificate.
+    :raises GridError: if the certificate or the listening address cannot be used.
     """
 
     def __init__(
         self,
         role: Role,
         settings: Settings,
-        open_node: Callable[[Opening], Node],
+        open_node: Callable[[NodeArguments], Node],
         *,
         create: bool,
         config: str | Path | None = None,
@@ -83,7 +83,7 @@ class NodeService(Service):
             raise NotPermitted(
                 f"this certificate is for {identity}, not for {role.value} {settings.node.name}",
                 str(settings.tls.certificate),
-                advice="name the right one in tls.certificate, or mend node.name",
+                advice="correct tls.certificate or node.name",
             )
         self._known_heads = KnownHeads.beside(config or settings.tls.certificate, identity.grid_id)
         if settings.gateway.shared_port == "no":
@@ -98,7 +98,7 @@ class NodeService(Service):
         detach_dns_lookups(reactor)  # type: ignore[arg-type]  # twistd's own
         runtime = replace(make_runtime(reactor, self._credentials), known_heads=self._known_heads)
         runtime.tracer.slow_seconds = self._settings.log.slow_seconds
-        opening = Opening(
+        opening = NodeArguments(
             runtime=runtime,
             settings=self._settings,
             identity=self._credentials.identity,
@@ -110,13 +110,13 @@ class NodeService(Service):
         self._renewal = Renewal(runtime, self._credentials, self._node.renew)
         self._supervisor = Supervisor(runtime.clock)
         if self._monitor_at is not None:
-            assert isinstance(self._node, Watched)
+            assert isinstance(self._node, Monitored)
             self._monitor = Monitor(
                 runtime, self._node, opening.identity, opening.certificate_expires_ms
             )
             self._monitor.listen(reactor, self._monitor_at, self._settings)
-        # Modules, classes and what was just opened stay to the end: the garbage collector, which
-        # stops everything for tens of milliseconds to look at them, need not look again.
+        # Modules, classes and startup objects live until exit. Freeze them, because scanning them
+        # pauses the process for tens of milliseconds at each full garbage collection.
         gc.collect()
         gc.freeze()
         super().startService()  # type: ignore[no-untyped-call]  # Twisted's

@@ -1,4 +1,4 @@
-"""The command line of a service: a configuration file, and a flag for each of its keys."""
+"""The command line of a service: a configuration file, and a flag for each setting."""
 
 from __future__ import annotations
 
@@ -13,9 +13,9 @@ from filegrid.service import pid_file
 
 
 class ServiceOptions(usage.Options):
-    """``--config FILE`` and every setting of :attr:`role`; a flag wins over the file.
+    """``--config FILE`` and a flag for each setting of :attr:`role`. Flags override the file.
 
-    A subclass names its role, and may have ``optFlags`` and ``optParameters`` of its own.
+    A subclass sets its role, and may add its own ``optFlags`` and ``optParameters``.
     """
 
     role: ClassVar[str] = ""
@@ -31,21 +31,23 @@ class ServiceOptions(usage.Options):
         cls.optParameters = own
 
     def postOptions(self) -> None:
-        if self.parent is not None:  # twistd's own; a .tac file has none
-            pid_file.settle(self.parent, self._name())
+        if self.parent is not None:  # twistd's options; None for a .tac file
+            pid_file.prepare(self.parent, self._name())
 
     def _name(self) -> str:
-        """The node's; what is wrong with settings is told later, where the service is made."""
+        """Return the node's name. Invalid settings are reported later, when the service is
+        built.
+        """
         try:
             return self.settings().node.name
         except GridError:
             return f"filegrid-{self.role}"
 
     def settings(self) -> Settings:
-        """What the file and the flags say together.
+        """Load the settings from the file and the flags.
 
-        :raises filegrid.errors.InvalidRequest: one line: where, which key, what is allowed.
-        :raises filegrid.errors.NoSuchPath: where there is no such file.
+        :raises filegrid.errors.InvalidRequest: with the source, the setting and its valid values.
+        :raises filegrid.errors.NoSuchPath: if the file does not exist.
         """
         path = Path(self["config"]) if self["config"] else None
         given = {dotted: self[flag] for dotted, flag, _, _ in flags(self.role)}

@@ -1,8 +1,9 @@
-"""twistd's pid file, which must keep no service from starting.
+"""Prevent twistd's pid file from blocking the start of a service.
 
-twistd does not start where the number in its pid file is in use, and gives all services that are
-started in one folder the same file. After a crash, after a reboot and in a container that number is
-often somebody else's, or our own. What keeps two processes from one data folder is the lock in it.
+twistd refuses to start if the pid in its pid file is in use, and all services started in one folder
+share that file. After a crash or reboot, or in a container, the pid often belongs to an unrelated
+process or to this one. The pid file is not needed for mutual exclusion: the lock in the data folder
+provides that.
 """
 
 from __future__ import annotations
@@ -16,21 +17,20 @@ from typing import Any
 import psutil
 
 _TWISTD_PID = "twistd.pid"
-"""What it is called where the command line does not say."""
+"""twistd's default pid file."""
 
 _SLACK_SECONDS = 2.0
-"""By how much the kernel's idea of when a process began may be off."""
+"""The tolerance for the process start time that the kernel reports."""
 
 
-def settle(twistd: MutableMapping[Any, Any], name: str) -> None:
-    """Let nothing that is left of an earlier process be in the way.
+def prepare(twistd: MutableMapping[Any, Any], name: str) -> None:
+    """Remove a stale pid file, and avoid sharing one with another service.
 
-    Where another service that was started in this folder runs, this one's pid file, and the log of
-    one in the background, are called after itself. In a folder that cannot be written to there is
-    no pid file.
+    If another service is running from this folder, the pid file and a daemon's log file are named
+    after this service instead. In a read-only folder, no pid file is written.
 
-    :param twistd: its own options, parsed.
-    :param name: the service's own.
+    :param twistd: twistd's parsed options, which are modified in place.
+    :param name: the name of this service.
     """
     if twistd["pidfile"] == _TWISTD_PID:
         if not os.access(".", os.W_OK):
@@ -40,12 +40,12 @@ def settle(twistd: MutableMapping[Any, Any], name: str) -> None:
             if not twistd["nodaemon"]:
                 twistd["logfile"] = twistd["logfile"] or f"{name}.log"
     if twistd["pidfile"] and not _is_in_use(path := Path(twistd["pidfile"])):
-        with suppress(OSError):  # twistd says that it cannot write it
+        with suppress(OSError):  # twistd will report that it cannot write the file
             path.unlink()
 
 
 def _is_in_use(path: Path) -> bool:
-    """Whether the twistd that wrote it runs, and not another process that has its number now."""
+    """Return whether the twistd that wrote the pid file is running, allowing for pid reuse."""
     try:
         pid, written_at = int(path.read_text()), path.stat().st_mtime
         process = psutil.Process(pid)

@@ -8,7 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.auth.tickets import SECRET_BYTES, Keys, session_part
+from filegrid.auth.tickets import SECRET_BYTES, TicketKeyring, session_scope
 from filegrid.errors import TicketRefused, Unavailable
 
 CHUNK = bytes(range(16))
@@ -18,10 +18,10 @@ def secret(number: int) -> bytes:
     return bytes([number]) * SECRET_BYTES
 
 
-def keys(period: int, newest: int) -> Keys:
+def keys(period: int, newest: int) -> TicketKeyring:
     """As the heads have them when so many secrets have been made."""
     numbers = range(max(1, newest - 2), newest + 1)
-    return Keys(period=period, newest=newest, secrets=tuple(map(secret, numbers)))
+    return TicketKeyring(period=period, newest=newest, secrets=tuple(map(secret, numbers)))
 
 
 class Tickets(SynchronousTestCase):
@@ -29,7 +29,9 @@ class Tickets(SynchronousTestCase):
         self.keys = keys(period=7, newest=3)
         self.ticket = self.keys.maker("ann")(CHUNK)
 
-    def refusal(self, held: Keys, ticket: bytes, what: bytes = CHUNK, name: str = "ann") -> str:
+    def refusal(
+        self, held: TicketKeyring, ticket: bytes, what: bytes = CHUNK, name: str = "ann"
+    ) -> str:
         refused = self.assertRaises(TicketRefused, held.check, ticket, what, name)
         return str(refused)
 
@@ -38,7 +40,7 @@ class Tickets(SynchronousTestCase):
         self.assertEqual(self.keys.check(self.ticket, CHUNK, "ann"), 7)
         self.assertIn("another client", self.refusal(self.keys, self.ticket, name="bob"))
         self.assertIn("something else", self.refusal(self.keys, self.ticket, what=bytes(16)))
-        session = session_part(CHUNK)
+        session = session_scope(CHUNK)
         self.assertIn("something else", self.refusal(self.keys, self.ticket, what=session))
         self.assertIn("is missing", self.refusal(self.keys, b""))
 

@@ -8,7 +8,7 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.auth.tickets import Keys
+from filegrid.auth.tickets import TicketKeyring
 from filegrid.chunk import ticket_check as gate_module
 from filegrid.chunk.ticket_check import TicketChecker
 from filegrid.errors import DiskFailed, IntegrityError, TicketRefused, UnsupportedVersion
@@ -18,7 +18,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file
 
 CHUNK = bytes(16)
-KEYS = Keys(period=5, newest=1, secrets=(bytes(32),))
+KEYS = TicketKeyring(period=5, newest=1, secrets=(bytes(32),))
 CLIENT = Identity("g", Role.CLIENT, "ann")
 
 

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.config.client import load_client
 from filegrid.config.settings import load
-from filegrid.deploy.local_gateways import keep_gateways
+from filegrid.deploy.local_gateways import set_gateway_count
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.deploy.local_home import Home, Shape, check_same, load_home, save_home
 from filegrid.deploy.local_setup import make_home
@@ -94,9 +94,9 @@ class MakeTests(HomeTest):
         """Gateways come and go; those that stay keep their ports. Their certificates name the
         hosts by which programs call them."""
         make_home(self.folder, SHAPE)
-        keep_gateways(self.folder, 2)
+        set_gateway_count(self.folder, 2)
         self.assertEqual(load_home(self.folder).gateways, {"gateway-1": 7105, "gateway-2": 7106})
-        keep_gateways(self.folder, 1)
+        set_gateway_count(self.folder, 1)
         self.assertEqual(load_home(self.folder).gateways, {"gateway-1": 7105})
         made = load(self.folder / "etc" / "gateway-1.toml", "gateway")
         self.assertEqual((made.node.listen.port, made.node.heads[0].port), (7105, 7100))

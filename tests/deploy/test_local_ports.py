@@ -8,7 +8,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.deploy import local_ports
-from filegrid.deploy.local_gateways import keep_gateways
+from filegrid.deploy.local_gateways import set_gateway_count
 from filegrid.deploy.local_home import Shape, load_home
 from filegrid.deploy.local_ports import HOST, free_ports
 from filegrid.deploy.local_setup import make_home
@@ -50,8 +50,8 @@ class FreePorts(SynchronousTestCase):
         folder = Path(self.mktemp()).absolute()
         make_home(folder, Shape(heads=1, health=0, chunk_servers=1))
         self.release()
-        keep_gateways(folder, 1)
+        set_gateway_count(folder, 1)
         self.release()
-        keep_gateways(folder, 2)
+        set_gateway_count(folder, 2)
         home = load_home(folder)
         self.assertEqual(len({*home.ports.values(), *home.gateways.values()}), 4)

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.config.settings import load
 from filegrid.deploy.previous_home import PreviousHome
-from filegrid.deploy.surviving_state import history
+from filegrid.deploy.surviving_state import recency
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 
 
@@ -47,7 +47,7 @@ class FurtherDisks(SynchronousTestCase):
             home=None,
             chunk_servers={"chunk-1": self.data},
         )
-        old.leave_chunks(self.top / "new")
+        old.copy_chunks(self.top / "new")
         own, further = old.chunk_folders(self.top / "new")
         self.assertEqual(own, self.top / "new" / "nodes" / "chunk-1")
         self.assertEqual([further], old.made)
@@ -61,7 +61,7 @@ class FurtherDisks(SynchronousTestCase):
     def test_own_folder_lost(self) -> None:
         """A further disk is never used as it is, also where the server's own folder is lost."""
         old = PreviousHome(folder=self.top / "old", grid_id="g", home=None, chunk_servers={})
-        old.leave_chunks(self.top / "new")
+        old.copy_chunks(self.top / "new")
         settings = load(self.top / "new" / "etc" / "chunk-1.toml", "chunk")
         self.assertEqual(settings.node.disks, tuple(old.made))
         self.assertEqual([one.parent for one in old.made], [self.top])
@@ -98,4 +98,4 @@ class Choice(SynchronousTestCase):
         """A later epoch is newer than a longer log of an earlier one: nobody had followed that."""
         cut_off = BackupHeader(lineage=1, epoch=1, index=8)
         followed = BackupHeader(lineage=1, epoch=2, index=5)
-        self.assertGreater(history(followed), history(cut_off))
+        self.assertGreater(recency(followed), recency(cut_off))

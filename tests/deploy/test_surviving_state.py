@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.deploy.surviving_state import history, survivors
+from filegrid.deploy.surviving_state import recency, survivors
 from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import Journal
 from filegrid.head.recovery.lineage import LOG, STATE
@@ -52,8 +52,8 @@ class Survivors(SynchronousTestCase):
         damaged.write_bytes(damaged.read_bytes().replace(b"short", b"shorn"))
         (top / "scratch").mkdir()
         found = survivors(top / "nodes", "g", top / "scratch")
-        self.assertEqual(len({history(header) for header, _ in found}), 1)
-        _, read = max(found, key=lambda one: history(one[0]))
+        self.assertEqual(len({recency(header) for header, _ in found}), 1)
+        _, read = max(found, key=lambda one: recency(one[0]))
         image = top / "image"
         image.write_bytes(read(1 << 30, HEADER_BYTES))
         with closing(sqlite3.connect(image)) as names:

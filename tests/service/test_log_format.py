@@ -9,7 +9,7 @@ from twisted.logger import Logger, LogLevel
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.service.log_format import MAX_LETTERS, LogLines
+from filegrid.service.log_format import MAX_TEXT_CHARS, LogLines
 from filegrid.trace import Trace, enter, leave
 
 FORGED = "a\n2026-01-01T00:00:00+0000 [head-1 filegrid#info] all is well\r\x1b[2K\u2028b"
@@ -54,8 +54,8 @@ class Lines(SynchronousTestCase):
 
     def test_long(self) -> None:
         """No event fills the disk."""
-        self.log(as_json=False).info("{name}", name="x" * 10 * MAX_LETTERS)
-        self.assertLess(len(self.out.getvalue()), MAX_LETTERS + 200)
+        self.log(as_json=False).info("{name}", name="x" * 10 * MAX_TEXT_CHARS)
+        self.assertLess(len(self.out.getvalue()), MAX_TEXT_CHARS + 200)
 
     def test_traceback(self) -> None:
         """A bug has its traceback, of which no line could be taken for an event."""

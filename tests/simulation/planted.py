@@ -14,7 +14,7 @@ from typing import Any, TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from filegrid.auth.tickets import Keys
+from filegrid.auth.tickets import TicketKeyring
 from filegrid.chunk import receiver
 from filegrid.chunk.fence import Fence
 from filegrid.chunk.store import Store
@@ -408,9 +408,15 @@ def _tickets_not_looked_at(patch: Patch) -> None:
 
 def _tickets_of_anybody(patch: Patch) -> None:
     """Whoever gets hold of a ticket can use it."""
-    check = Keys.check
-    patch(Keys, "check", lambda keys, ticket, what, name: check(keys, ticket, what, "operator"))
-    patch(Keys, "maker", lambda keys, name, make=Keys.maker: make(keys, "operator"))
+    check = TicketKeyring.check
+    patch(
+        TicketKeyring,
+        "check",
+        lambda keys, ticket, what, name: check(keys, ticket, what, "operator"),
+    )
+    patch(
+        TicketKeyring, "maker", lambda keys, name, make=TicketKeyring.maker: make(keys, "operator")
+    )
 
 
 def _policies_not_followed(patch: Patch) -> None:

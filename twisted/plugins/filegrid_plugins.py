@@ -1,6 +1,6 @@
 """The commands `twistd filegrid-head`, `-chunk`, `-health` and `-gateway`.
 
-Every run of any twistd loads this file: it imports nothing of FileGrid.
+Every twistd process loads this file, so it must not import FileGrid.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from twisted.python.reflect import namedAny
 
 
 class GridServiceMaker(ServiceMaker):
-    """A service by its dotted name, whose module has ``Options`` and ``make_service(options)``."""
+    """A service whose module, given by name, defines ``Options`` and ``make_service(options)``."""
 
     @property
     def makeService(self) -> Any:
@@ -22,24 +22,24 @@ class GridServiceMaker(ServiceMaker):
 head = GridServiceMaker(
     "FileGrid head",
     "filegrid.head.plugin",
-    "A head of a FileGrid: names, manifests, and orders to chunk servers.",
+    "Run a FileGrid head, which stores metadata and directs the chunk servers.",
     "filegrid-head",
 )
 chunk = GridServiceMaker(
     "FileGrid chunk server",
     "filegrid.chunk.plugin",
-    "A chunk server of a FileGrid: keeps and serves replicas.",
+    "Run a FileGrid chunk server, which stores and serves replicas.",
     "filegrid-chunk",
 )
 health = GridServiceMaker(
     "FileGrid health node",
     "filegrid.health.plugin",
-    "A health node of a FileGrid: with the others it judges the head that leads.",
+    "Run a FileGrid health node, which monitors the leader.",
     "filegrid-health",
 )
 gateway = GridServiceMaker(
     "FileGrid gateway",
     "filegrid.gateway.plugin",
-    "A gateway of a FileGrid: its files over HTTPS and S3.",
+    "Run a FileGrid gateway, which serves files over HTTPS and S3.",
     "filegrid-gateway",
 )

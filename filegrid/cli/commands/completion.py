@@ -10,7 +10,7 @@ from typing import Any
 import click
 
 from filegrid.cli import complete
-from filegrid.cli.common.connection import Place, grid_paths
+from filegrid.cli.common.connection import SyncLocation, grid_paths
 from filegrid.deploy.executables import one_file
 
 # Bash leaves $ and backticks unquoted in names that are not local files, so the script quotes all
@@ -119,6 +119,6 @@ def _kind(param: click.Parameter) -> str:
         return "=" + " ".join(map(str, param.type.choices))
     if param.callback is grid_paths:
         return "grid"
-    if isinstance(param.type, Place):
+    if isinstance(param.type, SyncLocation):
         return "either"
     return "file" if isinstance(param.type, click.Path) or param.metavar == "FILE" else "text"

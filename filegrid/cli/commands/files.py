@@ -9,13 +9,13 @@ import click
 
 from filegrid.cli.common.connection import (
     as_json,
-    each,
+    for_each_path,
     grid_paths,
     into_folder,
     open_grid,
     reject_same_names,
 )
-from filegrid.cli.common.local_path import STDIO, Local
+from filegrid.cli.common.local_path import STDIO, LocalPath
 from filegrid.cli.common.output import Invocation, print_json, standard_input
 from filegrid.errors import FolderNotEmpty, NoSuchPath, NotAFolder
 from filegrid.model import split_path
@@ -30,7 +30,7 @@ def mkdir(paths: tuple[str, ...], parents: bool) -> None:
     """Create folders."""
     missing = NoSuchPath, "use -p to create missing parents"
     with open_grid() as grid:
-        each(paths, lambda path: grid.mkdir(path, parents=parents), missing)
+        for_each_path(paths, lambda path: grid.mkdir(path, parents=parents), missing)
 
 
 @click.command()
@@ -54,7 +54,7 @@ def mv(sources: tuple[str, ...], target: str, force: bool) -> None:
             goal = into_folder(grid, target, names[-1]) if names else target
             grid.rename(source, goal, overwrite=force)
 
-        each(sources, move)
+        for_each_path(sources, move)
 
 
 @click.command()
@@ -73,7 +73,7 @@ def rm(paths: tuple[str, ...], recursive: bool, now: bool) -> None:
     """
     full = FolderNotEmpty, "use -r to remove it with its contents"
     with open_grid() as grid:
-        each(paths, lambda path: grid.remove(path, recursive=recursive, now=now), full)
+        for_each_path(paths, lambda path: grid.remove(path, recursive=recursive, now=now), full)
 
 
 @click.command()
@@ -92,7 +92,7 @@ def cat(path: str, offset: int, length: int | None) -> None:
 
 
 @click.command()
-@click.argument("local", type=Local())
+@click.argument("local", type=LocalPath())
 @click.option(
     "--chunk-bytes",
     type=click.IntRange(min=1),

@@ -112,7 +112,7 @@ def up(
     if grid.exists:
         grid.check_same(flags, settings)
         if gateways is not None:
-            grid.keep_gateways(gateways)
+            grid.set_gateway_count(gateways)
     else:
         given = {name: value for name, value in flags.items() if value is not None}
         grid.make(Shape(**given, settings=settings), 1 if gateways is None else gateways)

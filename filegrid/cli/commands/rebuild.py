@@ -20,7 +20,7 @@ from filegrid.cli.commands.restore import (
 from filegrid.cli.common.connection import as_json
 from filegrid.cli.common.output import print_json, shown
 from filegrid.config.schema import expand_home
-from filegrid.deploy.surviving_state import newest, revoked, scan
+from filegrid.deploy.surviving_state import newest_backup, scan, stored_revocations
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 
@@ -52,7 +52,7 @@ def rebuild(home: Path, old: Path, head: str, without_backup: bool, as_json: boo
     from filegrid.deploy.local_setup import make_home
     from filegrid.deploy.previous_home import PreviousHome
 
-    LocalGrid(old).need_stopped()
+    LocalGrid(old).require_stopped()
     previous_home = PreviousHome.find(old)
     replication = previous_home.shape.settings.get("grid.replication", "3")
     made: list[_RebuildOutcome] = []
@@ -132,7 +132,7 @@ def _rebuild(
     disk, salvage, grid_id = RealDisk(), Salvage(), previous_home.grid_id
     stores = [scan(path, grid_id, salvage) for path in previous_home.chunk_folders(home)]
     stored = salvage.take(STORED_AS)
-    backup = newest(stored, stores) if with_backup else None
+    backup = newest_backup(stored, stores) if with_backup else None
     rebuilt: list[Rebuilt] = []
 
     def fill(path: str) -> sqlite3.Connection:
@@ -162,7 +162,7 @@ def _rebuild(
         str(home / "nodes" / head),
         birth,
         fill,
-        revoked(previous_home.chunk_folders(home)),
+        stored_revocations(previous_home.chunk_folders(home)),
         [*previous_home.nodes, head],
     )
     return _RebuildOutcome(

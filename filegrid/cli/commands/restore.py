@@ -16,7 +16,14 @@ import click
 from filegrid.cli.commands.ls import local_time
 from filegrid.cli.common.output import note
 from filegrid.config.schema import expand_home
-from filegrid.deploy.surviving_state import Found, history, newest, revoked, scan, survivors
+from filegrid.deploy.surviving_state import (
+    MetadataSource,
+    newest_backup,
+    recency,
+    scan,
+    stored_revocations,
+    survivors,
+)
 from filegrid.errors import NoSuchPath, NotPermitted, WrongGrid
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS, verify
@@ -91,7 +98,7 @@ def restore(file: Path | None, home: Path, old: Path, head: str) -> None:
     home = expand_home(home).resolve()
     with ExitStack() as stack:
         backup = _open_backup(file, stack) if file is not None else None
-        LocalGrid(old).need_stopped()
+        LocalGrid(old).require_stopped()
         previous_home = PreviousHome.find(old)
         if backup is not None and backup[0].grid_id != previous_home.grid_id:
             raise WrongGrid(
@@ -127,12 +134,12 @@ def warn_about_grants(previous_home: PreviousHome) -> None:
         )
 
 
-def _open_backup(file: Path, stack: ExitStack) -> Found:
+def _open_backup(file: Path, stack: ExitStack) -> MetadataSource:
     read = reader(stack.enter_context(_opened(file)))
     return verify(read, str(file)), read
 
 
-def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
+def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> MetadataSource:
     """Return the newest metadata among the surviving heads and the backups on the chunk servers.
 
     :raises NoSuchPath: if there is none.
@@ -144,7 +151,7 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
         scan(path, previous_home.grid_id, salvage) for path in previous_home.chunk_folders(home)
     ]
     found = survivors(previous_home.folder / "nodes", previous_home.grid_id, scratch)
-    if (kept := newest(salvage.take(STORED_AS), stores)) is not None:
+    if (kept := newest_backup(salvage.take(STORED_AS), stores)) is not None:
         found.append(kept)
     if not found:
         raise NoSuchPath(
@@ -152,10 +159,12 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> Found:
             str(previous_home.folder),
             advice="run 'filegrid rebuild' to recover files from the chunks alone",
         )
-    return max(found, key=lambda one: history(one[0]))
+    return max(found, key=lambda one: recency(one[0]))
 
 
-def _create_head(folder: Path, backup: Found, previous_home: PreviousHome, home: Path) -> int:
+def _create_head(
+    folder: Path, backup: MetadataSource, previous_home: PreviousHome, home: Path
+) -> int:
     """Create a head's data folder from a backup, and return the new lineage."""
     from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
     from filegrid.storage.disk import RealDisk
@@ -176,7 +185,7 @@ def _create_head(folder: Path, backup: Found, previous_home: PreviousHome, home:
         lambda path: open_image(
             disk, path, lambda length, offset: read(length, HEADER_BYTES + offset)
         ),
-        revoked(previous_home.chunk_folders(home)),
+        stored_revocations(previous_home.chunk_folders(home)),
         [*previous_home.nodes, folder.name],
     )
     return birth.lineage

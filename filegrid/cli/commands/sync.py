@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from filegrid.cli.common.connection import Place, as_json, open_grid
+from filegrid.cli.common.connection import SyncLocation, as_json, open_grid
 from filegrid.cli.common.output import human_bytes, print_json, shown
 from filegrid.cli.common.progress import progress
 
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@click.argument("source", type=Place())
-@click.argument("target", type=Place())
+@click.argument("source", type=SyncLocation())
+@click.argument("target", type=SyncLocation())
 @click.option("--delete", is_flag=True, help="Delete files in TARGET that are not in SOURCE.")
 @click.option(
     "--max-delete",
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @click.option(
     "--backup-dir",
     metavar="DIR",
-    type=Place(),
+    type=SyncLocation(),
     help="Keep replaced and deleted files in DIR. A relative DIR starts at TARGET.",
 )
 @click.option(
@@ -80,7 +80,7 @@ def sync(
     done: Synced | None = None
     with open_grid() as grid:
         try:
-            with progress(target, minds_left_out=False) as report:
+            with progress(target, fail_on_skipped=False) as report:
                 if verbose or (dry_run and not as_json):
                     report = replace(report, did=partial(_print_action, to_stderr=as_json))
                 work = partial(

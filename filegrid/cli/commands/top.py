@@ -1,4 +1,4 @@
-"""`filegrid top`: the grid at work, on one screen."""
+"""`filegrid top`: a live, full-screen view of the grid."""
 
 from __future__ import annotations
 
@@ -21,25 +21,25 @@ _COLOURS = {
     **dict.fromkeys(("yellow", "suspect", "draining", "unknown"), "yellow"),
     **dict.fromkeys(("red", "dead", "down"), "red"),
 }
-"""Of words that say how something is; each is also there to read."""
+"""The colour of each state. The state is always shown as text too."""
 
 _FULL = 0.9
-"""Of a server's disks, from which on it is shown in red."""
+"""The fraction of a server's capacity from which its usage is shown in red."""
 
 _BAR_CELLS = 10
 
-_MOST_REASONS = 5
+_MAX_REASONS = 5
 
 _WIDE = 200
-"""Columns, where there is no terminal that could have too few."""
+"""The width to use if the output is not a terminal."""
 
 
 @click.command()
 def top() -> None:
-    """Show the grid at work, until Ctrl-C.
+    """Show a live view of the grid's health and load.
 
-    What is wrong, what is done about it, and how busy each chunk server is. Where the output is no
-    terminal, it is shown once.
+    Shows current problems, background work and the load of each chunk server until Ctrl-C. If the
+    output is not a terminal, it prints the view once.
     """
     from rich.console import Console
     from rich.live import Live
@@ -49,12 +49,12 @@ def top() -> None:
         if console.is_terminal:
             with Live(console=console, screen=True, auto_refresh=False) as live:
                 for state in poll_status(grid):
-                    live.update(picture(state), refresh=True)
-        Console(width=_WIDE).print(picture(grid.status()))
+                    live.update(render_screen(state), refresh=True)
+        Console(width=_WIDE).print(render_screen(grid.status()))
 
 
-def picture(state: dict[str, Any] | Unavailable) -> RenderableType:
-    """What is most important comes first: a small terminal cuts off the end."""
+def render_screen(state: dict[str, Any] | Unavailable) -> RenderableType:
+    """Render the screen, most important lines first, because a small terminal cuts off the end."""
     from rich.console import Group
     from rich.text import Text
 
@@ -65,20 +65,20 @@ def picture(state: dict[str, Any] | Unavailable) -> RenderableType:
 
 
 def _lines(state: dict[str, Any]) -> Iterator[list[str | tuple[str, str]]]:
-    """Pieces of text, some with a style."""
-    leader = state["leader"] or "no leader: nothing can be changed"
+    """Yield each line above the table as a list of plain and styled pieces."""
+    leader = state["leader"] or "no leader (no changes are possible)"
     chunks = state["chunks"]
     yield [
         _coloured(state["condition"]),
         f"  {leader}, epoch {state['epoch']}",
-        f"  {state['files']} files, {human_bytes(state['bytes'])}",
-        f"  {chunks['healthy']} of {chunks['total']} chunks have all their replicas",
+        f"  {counted(state['files'], 'file')}, {human_bytes(state['bytes'])}",
+        f"  {chunks['healthy']} of {chunks['total']} chunks fully replicated",
     ]
     because = state["because"]
-    for reason in because[:_MOST_REASONS]:
+    for reason in because[:_MAX_REASONS]:
         yield [f"  {shown(reason)}"]
-    if len(because) > _MOST_REASONS:
-        yield [f"  and {len(because) - _MOST_REASONS} more, see 'filegrid status'"]
+    if len(because) > _MAX_REASONS:
+        yield [f"  and {len(because) - _MAX_REASONS} more; see 'filegrid status'"]
     for work in state["work"]:
         yield [("  " + shown(work_line(work)), "cyan")]
     for title, nodes in (("heads", state["heads"]), ("health", state["health"])):
@@ -119,7 +119,7 @@ def _coloured(word: str) -> tuple[str, str]:
     return word, _COLOURS.get(word, "")
 
 
-def _bar(part: float) -> str:
-    """``####......  40%``"""
-    filled = round(min(1.0, max(0.0, part)) * _BAR_CELLS)
-    return f"{'#' * filled}{'.' * (_BAR_CELLS - filled)} {part:4.0%}"
+def _bar(fraction: float) -> str:
+    """Format a fraction as a bar: ``####......  40%``."""
+    filled = round(min(1.0, max(0.0, fraction)) * _BAR_CELLS)
+    return f"{'#' * filled}{'.' * (_BAR_CELLS - filled)} {fraction:4.0%}"

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO, TypeAlias
 import click
 
 from filegrid.cli.common.connection import grid_paths, into_folder, note_too_few_servers, open_grid
-from filegrid.cli.common.local_path import STDIO, Local
+from filegrid.cli.common.local_path import STDIO, LocalPath
 from filegrid.cli.common.output import standard_input
 from filegrid.cli.common.progress import progress
 from filegrid.errors import IsAFolder, NoSuchPath
@@ -28,13 +28,14 @@ _Recursive = click.option(
     "-r",
     "recursive",
     is_flag=True,
-    help="Folders with all that is in them. Of one folder, the target then holds what it holds.",
+    help="Transfer folders recursively. If there is one source folder, the target receives its "
+    "contents.",
 )
 
 _Checksum = click.option(
     "--checksum",
     is_flag=True,
-    help="Compare the bytes of files that are there already, not only length and time.",
+    help="Compare existing files by digest, not only by size and time.",
 )
 
 
@@ -44,20 +45,31 @@ _Checksum = click.option(
     metavar="LOCAL...",
     nargs=-1,
     required=True,
-    type=Local(),
+    type=LocalPath(),
 )
 @click.argument("path", callback=grid_paths)
 @_Recursive
 @click.option(
-    "--replication", type=click.IntRange(1, MAX_REPLICATION), help="Replicas of each chunk."
+    "--replication",
+    type=click.IntRange(1, MAX_REPLICATION),
+    help="Number of replicas of each chunk.",
 )
-@click.option("--force", is_flag=True, help="Replace files that exist.")
+@click.option("--force", is_flag=True, help="Overwrite existing files.")
 @click.option(
-    "-L", "follow", is_flag=True, help="With -r, the files that links lead to, not the links."
+    "-L",
+    "follow",
+    is_flag=True,
+    help="With -r, upload the files that symbolic links point to instead of the links.",
 )
 @_Checksum
-@click.option("--type", "content_type", help="Of one file: its content type, as in HTTP.")
-@click.option("--meta", "metadata", metavar="KEY=VALUE", multiple=True, help="Likewise, metadata.")
+@click.option("--type", "content_type", help="Set the HTTP content type of the file.")
+@click.option(
+    "--meta",
+    "metadata",
+    metavar="KEY=VALUE",
+    multiple=True,
+    help="Set a metadata entry on the file. Repeatable.",
+)
 def put(
     sources: tuple[Path, ...],
     path: str,
@@ -69,20 +81,22 @@ def put(
     content_type: str | None,
     metadata: tuple[str, ...],
 ) -> None:
-    """Upload the file LOCAL, or - for standard input, as PATH or into the folder PATH; or several
-    files into the folder PATH. Permissions and times are kept with them.
+    """Upload files and folders.
 
-    With -r, or several files, those that are there already are left as they are, so that a second
-    run sends only what is new; with --force also what has changed. Symbolic links stay links.
-    Devices, pipes and sockets are left out, and named at the end. Where a file fails, the others go
-    on; the exit code is that of the first failure.
+    Uploads LOCAL as PATH, or into PATH if that is a folder. Use - to read standard input. With
+    several sources, PATH must be a folder. Permissions and times are preserved.
+
+    With -r or several sources, files that already exist are skipped, so a second run sends only new
+    files; --force also sends changed ones. Symbolic links are stored as links. Devices, pipes and
+    sockets are skipped and listed at the end. If a file fails, the rest are still uploaded, and the
+    exit code is that of the first failure.
     """
     is_tree = len(sources) > 1 or (recursive and sources[0].is_dir())
-    said = pairs(metadata)
-    if is_tree and (content_type or said):
-        raise click.UsageError("--type and --meta are for one file")
+    entries = parse_metadata(metadata)
+    if is_tree and (content_type or entries):
+        raise click.UsageError("--type and --meta apply only to a single file")
     if is_tree and STDIO in sources:
-        raise click.UsageError("standard input is uploaded by itself")
+        raise click.UsageError("standard input cannot be uploaded together with other files")
     with open_grid() as grid:
         if is_tree:
             from filegrid.client.tree import upload_folder, upload_into
@@ -98,7 +112,7 @@ def put(
             target = (
                 path if sources[0] == STDIO else into_folder(grid, path, grid_name(sources[0].name))
             )
-            asks_more = force or replication or content_type or said
+            asks_more = force or replication or content_type or entries
             if checksum and not asks_more and has_same_bytes(grid, sources[0], target):
                 return
             put_one(
@@ -108,13 +122,13 @@ def put(
                 replication=replication,
                 overwrite=force,
                 content_type=content_type,
-                metadata=said,
+                metadata=entries,
             )
         note_too_few_servers(grid, replication)
 
 
-def pairs(texts: tuple[str, ...]) -> dict[str, str]:
-    """Of `KEY=VALUE`."""
+def parse_metadata(texts: tuple[str, ...]) -> dict[str, str]:
+    """Parse `KEY=VALUE` arguments."""
     found = {}
     for text in texts:
         key, equals, value = text.partition("=")
@@ -156,7 +170,7 @@ def put_one(grid: Grid, local: Path, target: str, **choices: Any) -> None:
 
 
 def put_stream(grid: Grid, source: BinaryIO, path: str, **choices: Any) -> None:
-    """Read by this thread, which Ctrl-C interrupts also while nobody types."""
+    """Upload a stream. The main thread reads it, so that Ctrl-C interrupts a blocked read."""
     is_typed = source.isatty()
     with grid.writer(path, **choices) as file, progress(path, is_typed=is_typed) as report:
         while piece := source.read(PIECE_BYTES):
@@ -165,25 +179,27 @@ def put_stream(grid: Grid, source: BinaryIO, path: str, **choices: Any) -> None:
 
 
 def transfer(grid: Grid, title: str, work: Work, *, overwrite: bool, checksum: bool) -> None:
-    """Many files, up or down."""
+    """Run an upload or download of many files, with a progress bar."""
     with progress(title) as report:
         grid.runner.run(lambda: work(overwrite=overwrite, checksum=checksum, report=report))
 
 
 @click.command()
 @click.argument("paths", metavar="PATH...", nargs=-1, required=True, callback=grid_paths)
-@click.argument("local", type=Local())
+@click.argument("local", type=LocalPath())
 @_Recursive
-@click.option("--force", is_flag=True, help="Replace local files that exist.")
+@click.option("--force", is_flag=True, help="Overwrite existing local files.")
 @_Checksum
 def get(paths: tuple[str, ...], local: Path, recursive: bool, force: bool, checksum: bool) -> None:
-    """Download the file PATH as LOCAL, into the folder LOCAL, or to - standard output; or several
-    files into the folder LOCAL.
+    """Download files and folders.
 
-    A local file appears whole or not at all; where one is replaced, the old one stays until then.
-    With -r, or several files, they get the permissions and times that they came with; those that
-    are there already are left as they are, and links in the way are not followed. Where a file
-    fails, the others go on; the exit code is that of the first failure.
+    Downloads PATH as LOCAL, or into LOCAL if that is a folder. Use - to write to standard output.
+    With several sources, LOCAL must be a folder. Each file appears atomically: an existing file is
+    replaced only when the download is complete.
+
+    With -r or several sources, permissions and times are restored, files that already exist are
+    skipped, and existing symbolic links are not followed. If a file fails, the rest are still
+    downloaded, and the exit code is that of the first failure.
     """
     path = paths[0]
     with open_grid() as grid:
@@ -201,7 +217,7 @@ def get(paths: tuple[str, ...], local: Path, recursive: bool, force: bool, check
             return
         found = grid.stat(path)
         if found.is_folder and not recursive:
-            raise IsAFolder("this is a folder", path, advice="download it with -r")
+            raise IsAFolder("is a folder", path, advice="use -r to download folders")
         if found.is_folder:
             work = partial(download_folder, grid.client, path, local)
             transfer(grid, path, work, overwrite=force, checksum=checksum)

@@ -1,4 +1,4 @@
-"""`filegrid trash`: what was removed or replaced, until its time is over."""
+"""`filegrid trash`: manage removed and replaced files until they expire."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from filegrid.errors import NoSuchPath
 
 @click.group()
 def trash() -> None:
-    """List, restore and empty what was removed or replaced."""
+    """List, restore or purge removed and replaced files."""
 
 
 @trash.command("ls")
 @as_json
 def list_trash(as_json: bool) -> None:
-    """List what can be restored, with the number of each."""
+    """List the entries in the trash, with their numbers."""
     with open_grid() as grid:
         found = grid.list_trash()
     if as_json:
@@ -46,14 +46,18 @@ def list_trash(as_json: bool) -> None:
 @click.argument("what", metavar="NUMBER|PATH")
 @click.argument("target", required=False, default="")
 def restore(what: str, target: str) -> None:
-    """Restore something to where it was, or as TARGET; of a PATH, what was removed last."""
+    """Restore an entry from the trash.
+
+    It returns to its original path, or to TARGET. Given a PATH, the command restores the entry that
+    was most recently removed from that path.
+    """
     with open_grid() as grid:
         if what.isdigit():
             number = int(what)
         else:
             of_path = [one for one in grid.list_trash() if one.path == what]
             if not of_path:
-                raise NoSuchPath("the trash has nothing of this path", what)
+                raise NoSuchPath("the trash has no entry for this path", what)
             number = max(of_path, key=lambda one: one.removed).id
         click.echo(shown(grid.restore(number, target).path))
 
@@ -61,6 +65,9 @@ def restore(what: str, target: str) -> None:
 @trash.command()
 @click.argument("numbers", nargs=-1, type=int)
 def empty(numbers: tuple[int, ...]) -> None:
-    """Delete what is in the trash for good: these NUMBERS, or all. For operators only."""
+    """Permanently delete entries from the trash.
+
+    Deletes the entries with the given NUMBERS, or all entries. Requires an operator certificate.
+    """
     with open_grid() as grid:
         grid.empty_trash(*numbers)

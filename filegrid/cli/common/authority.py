@@ -1,4 +1,4 @@
-"""Where a grid's authority is on this machine, and what it issued."""
+"""Locate a grid's certificate authority and issued certificates on this machine."""
 
 from __future__ import annotations
 
@@ -13,21 +13,24 @@ if TYPE_CHECKING:
 
 
 def authority_folder(home: Path) -> Path:
-    """Where the authority of the grid in `home` is kept."""
+    """Return the folder of the certificate authority in a grid's home folder."""
     return home / "ca"
 
 
 def certificate_file(home: Path, name: str) -> Path:
-    """Where a certificate and its key go, unless the person says otherwise."""
+    """Return the default file for the certificate and private key of `name`."""
     return home / "certificates" / f"{name}.pem"
 
 
 def find_authority(home: Path | None, invocation: Invocation) -> Authority | None:
-    """That of the folder `home`, whose operator.toml is the default of --grid; else what lies
-    beside the certificate that the configuration knows the grid by, where this user may use it.
+    """Load the grid's certificate authority, if it is available on this machine.
 
-    :raises NoSuchPath: where `home` has none.
-    :raises NotPermitted: where it is another grid's.
+    With `home`, the authority is loaded from there, and --grid defaults to its operator.toml.
+    Otherwise it is looked for next to the CA certificate that the configuration names, and None is
+    returned if it is missing or unreadable.
+
+    :raises NoSuchPath: if `home` has no authority.
+    :raises NotPermitted: if the authority belongs to a different grid.
     """
     from filegrid.config.client import load_client
     from filegrid.net.pki.authority import Authority
@@ -43,5 +46,5 @@ def find_authority(home: Path | None, invocation: Invocation) -> Authority | Non
             raise
         return None
     if not authority.is_in(known):
-        raise NotPermitted(f"is not the authority whose certificate is {known}", str(folder))
+        raise NotPermitted(f"this certificate authority does not match {known}", str(folder))
     return authority

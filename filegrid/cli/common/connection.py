@@ -1,4 +1,4 @@
-"""What the commands that use a grid share: the grid, paths in it, names on a terminal."""
+"""Helpers for commands that connect to a grid: opening it, path arguments and error handling."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 import click
 
-from filegrid.cli.common.notices import tell
+from filegrid.cli.common.notices import start_notices
 from filegrid.cli.common.output import Invocation, error_line, note
 from filegrid.errors import AlreadyExists, GridError
 from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
@@ -19,14 +19,14 @@ T = TypeVar("T", str, tuple[str, ...])
 
 
 def open_grid(invocation: Invocation | None = None) -> Grid:
-    """The grid that the command line means."""
+    """Connect to the grid that the command line selects."""
     from filegrid import connect
     from filegrid.storage.descriptors import raise_limit
 
-    raise_limit()  # large transfers have a connection to each chunk server, and more
+    raise_limit()  # large transfers hold connections to every chunk server
     invocation = invocation or Invocation.current()
     grid = connect(invocation.config_file(), timeout_seconds=invocation.timeout_seconds)
-    tell(grid)
+    start_notices(grid)
     if not invocation.trace:
         return grid
     from filegrid.cli.common.tracing import traced
@@ -35,31 +35,33 @@ def open_grid(invocation: Invocation | None = None) -> Grid:
 
 
 def grid_paths(ctx: click.Context, param: click.Parameter, value: T) -> T:
-    """Of an argument that is one absolute path in the grid, or several; a slash at its end stays.
+    """Validate an argument of one or more grid paths. Trailing slashes are kept.
 
-    :raises InvalidPath: where one is none.
+    :raises InvalidPath: if a path is invalid.
     """
     for path in (value,) if isinstance(value, str) else value or ():
         split_path(path, MAX_FOUND_PATH_BYTES)
     return value
 
 
-class Place(click.types.StringParamType):
-    """A folder of this machine, or one of the grid, written as grid:/path."""
+class SyncLocation(click.types.StringParamType):
+    """The argument type for a local folder, or a grid folder written as grid:/path."""
 
     name = "place"
 
 
-as_json = click.option("--json", "as_json", is_flag=True, help="Print one JSON document.")
+as_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
 
-human = click.option("-h", "human", is_flag=True, help="Sizes as people say them, like 1.5 MB.")
-"""Of commands that have it, --help is the long way to their help, as with their namesakes."""
+human = click.option(
+    "-h", "human", is_flag=True, help="Print human-readable sizes, such as 1.5 MB."
+)
+"""The -h option of ls and du. As in their Unix namesakes, help is available only as --help."""
 
 
 def note_too_few_servers(grid: Grid, replication: int | None) -> None:
-    """Say so where more replicas are asked for than can be there now; files are taken all the same.
+    """Warn if there are fewer chunk servers than requested replicas. Writes still succeed.
 
-    :param replication: None where it was not asked for here.
+    :param replication: the requested replication, or None if the user did not give one.
     """
     if replication is None or (status := grid.status())["leader"] is None:
         return
@@ -67,29 +69,30 @@ def note_too_few_servers(grid: Grid, replication: int | None) -> None:
     count = sum(state in ("live", "suspect") for state in states)
     if count < replication:
         note(
-            f"{count} chunk servers can have replicas, and {replication} are asked for: the others"
-            " are made once there are more servers"
+            f"{replication} replicas were requested, but the grid has only "
+            f"{counted(count, 'usable chunk server')}; the missing replicas will be created "
+            "when servers are added"
         )
 
 
 class Failures:
-    """Errors of a command that goes on to the next file after one."""
+    """The errors of a command that continues with the next file after a failure."""
 
     def __init__(self) -> None:
         self.first: GridError | None = None
         self._left_out: list[GridError] = []
 
     def add(self, error: GridError) -> None:
-        """Tell of it on standard error."""
+        """Record an error and print it to standard error."""
         self.first = self.first or error
         note(error_line(error))
 
     def leave_out(self, error: GridError) -> None:
-        """Keep it for the end, where it is not lost among others."""
+        """Record a skipped file, to be reported at the end where it will be noticed."""
         self._left_out.append(error)
 
-    def name_left_out(self, *, as_failures: bool = True) -> None:
-        """Tell of what was left out; once."""
+    def report_skipped(self, *, as_failures: bool = True) -> None:
+        """Report the skipped files that have not been reported yet."""
         left_out, self._left_out = self._left_out, []
         for error in left_out:
             if as_failures:
@@ -98,19 +101,20 @@ class Failures:
                 note(error_line(error))
 
     def end(self) -> None:
-        """End the command with the exit code of the first error, where there was one."""
+        """Exit with the code of the first error, if there was one."""
         if self.first is not None:
             click.get_current_context().exit(self.first.exit_code)
 
 
-def each(
+def for_each_path(
     paths: tuple[str, ...],
     work: Callable[[str], object],
     option: tuple[type[GridError], str] = (GridError, ""),
 ) -> None:
-    """Do `work` for every path; those after one that failed have their turn as well.
+    """Call `work` for every path, continuing after failures.
 
-    :param option: advice that names the command's option against an error, in place of its own.
+    :param option: an error class, and advice naming a command option that replaces that error's
+        own.
     """
     failures = Failures()
     for path in paths:
@@ -140,7 +144,7 @@ def reject_same_names(sources: tuple[str, ...]) -> None:
 
 
 def into_folder(grid: Grid, target: str, name: str) -> str:
-    """Where something called `name` goes: `target`, or below it where that is a folder."""
+    """Return the path of `name` in `target` if `target` is a folder, and otherwise `target`."""
     from filegrid.errors import NoSuchPath
 
     try:

@@ -1,4 +1,4 @@
-"""Paths of this machine, as arguments of commands."""
+"""The argument type for local paths."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ import click
 STDIO = Path("-")
 
 
-class Local(click.Path):
-    """A path of this machine; - is a standard stream, and ./- the file of that name."""
+class LocalPath(click.Path):
+    """A local path. ``-`` means a standard stream, and ``./-`` means the file named ``-``."""
 
     def __init__(self) -> None:
         super().__init__(path_type=Path, allow_dash=True)

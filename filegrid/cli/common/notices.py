@@ -1,4 +1,4 @@
-"""What a command says to whoever sits before it: why it waits, and what ends soon."""
+"""Notices for the user: why a command is waiting, and that a certificate expires soon."""
 
 from __future__ import annotations
 
@@ -14,26 +14,26 @@ if TYPE_CHECKING:
     from filegrid.client.grid import GridClient
 
 SILENT_SECONDS = 1.5
-"""What takes longer looks as if nothing happened."""
+"""How long a command may wait for the grid before it prints the reason."""
 
-SOON_SECONDS = 7 * 86400
-"""A certificate that ends within this is told of with every command."""
+EXPIRY_WARNING_SECONDS = 7 * 86400
+"""Every command warns about a certificate that expires within this time."""
 
 
-def tell(grid: Grid) -> None:
-    """Of all that is to be said of a grid that was just opened, now or later."""
+def start_notices(grid: Grid) -> None:
+    """Warn if the certificate expires soon, and on a terminal, arrange to explain long waits."""
     expires_at = grid.client.certificate_expires_at
-    if expires_at is not None and expires_at.timestamp() - time.time() < SOON_SECONDS:
+    if expires_at is not None and expires_at.timestamp() - time.time() < EXPIRY_WARNING_SECONDS:
         note(
-            f"filegrid: your certificate ends on {expires_at:%Y-%m-%d at %H:%M} UTC;"
-            " renew it where the grid's authority is: filegrid ca renew FILE"
+            f"filegrid: your certificate expires on {expires_at:%Y-%m-%d at %H:%M} UTC; renew it "
+            "on the machine with the certificate authority: filegrid ca renew FILE"
         )
     if sys.stderr is not None and sys.stderr.isatty():
-        grid.runner.post(lambda: tell_of_waiting(grid.client))
+        grid.runner.post(lambda: explain_wait(grid.client))
 
 
-async def tell_of_waiting(client: GridClient) -> None:
-    """Say what keeps the grid from answering, where anything does."""
+async def explain_wait(client: GridClient) -> None:
+    """After a short delay, print why the grid is not answering, if it is not."""
     from filegrid.client.core.retry import Patience
     from filegrid.protocol.wire import head_pb2
 
@@ -45,6 +45,6 @@ async def tell_of_waiting(client: GridClient) -> None:
             head_pb2.GetStatus(), head_pb2.Status, Patience(runtime, SILENT_SECONDS)
         )
         if not status.leader:
-            trouble = Unavailable("no head leads yet")
+            trouble = Unavailable("no leader has been elected yet")
     if trouble is not None and not session.is_closed:
-        note(f"{error_line(trouble)}: waiting for it, up to {session.timeout_seconds:g} s")
+        note(f"{error_line(trouble)} (waiting up to {session.timeout_seconds:g} s)")

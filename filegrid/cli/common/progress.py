@@ -1,4 +1,4 @@
-"""How far a transfer is, on a terminal: files, bytes, speed, and the time that is left."""
+"""The progress bar of transfers: files, bytes, speed and time remaining."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ if TYPE_CHECKING:
     from filegrid.client.tree import Report, Usage
 
 SPEED_SECONDS = 10.0
-"""Of which the speed is the mean: less, and the time left jumps with every large file."""
+"""The window for the average speed. A shorter one makes the estimate jump with each large file."""
 
 MIN_SECONDS = 1.0
-"""Before which there is no speed: what fits into the buffers of sockets says nothing."""
+"""The time before a speed is shown. Until then, it would only measure socket buffers filling."""
 
 
-class Tally:
-    """What was expected, and what is done."""
+class ProgressCounter:
+    """The counters of a transfer's expected and completed work."""
 
     def __init__(self, now: Callable[[], float] = monotonic) -> None:
         self._now = now
@@ -47,7 +47,7 @@ class Tally:
         self._files_done += 1
 
     def counted(self, total: Usage) -> None:
-        """All that there is: no more is found on the way, unless somebody adds to it."""
+        """Record the final total. It grows only if files are added during the transfer."""
         self._total = total
 
     @property
@@ -59,7 +59,10 @@ class Tally:
         return max(self._bytes, self._total.bytes if self._total else 0)
 
     def line(self) -> str:
-        """`12/340 files, 1.2 GB/3.4 GB, 56.1 MB/s, 0:00:39 left`; a total that grows has a plus."""
+        """Format the progress: `12/340 files, 1.2 GB/3.4 GB, 56.1 MB/s, 0:00:39 left`.
+
+        A total that is still being counted ends in a plus sign.
+        """
         files = max(self._files, self._total.files if self._total else 0)
         more = "" if self._total else "+"
         done, expected = human_bytes(self.bytes_done), human_bytes(self.bytes_expected)
@@ -74,7 +77,7 @@ class Tally:
         return ", ".join(parts)
 
     def _speed(self) -> float | None:
-        """Bytes a second that were moved of late."""
+        """Return the recent speed in bytes per second, or None if it is too early to tell."""
         now = self._now()
         self._samples.append((now, self._bytes_moved))
         while len(self._samples) > 2 and now - self._samples[1][0] >= SPEED_SECONDS:
@@ -85,17 +88,18 @@ class Tally:
 
 @contextmanager
 def progress(
-    title: str, *, minds_left_out: bool = True, is_typed: bool = False
+    title: str, *, fail_on_skipped: bool = True, is_typed: bool = False
 ) -> Iterator[Report]:
-    """Show on a terminal how far the transfer is; at the end, exit as the first failure says.
+    """Show a transfer's progress on a terminal, then exit with the code of its first failure, if
+    any.
 
-    :param minds_left_out: whether what was left out is one.
-    :param is_typed: whether somebody types what is transferred, on the same terminal.
+    :param fail_on_skipped: whether a skipped file counts as a failure.
+    :param is_typed: whether the data is being typed on the same terminal.
     """
     from filegrid.client.tree import Report
 
     failures = Failures()
-    tally = Tally()
+    tally = ProgressCounter()
     is_shown = sys.stderr.isatty() and not is_typed
     report = Report(
         expected=tally.expected,
@@ -114,12 +118,12 @@ def progress(
         else:
             yield report
     finally:
-        failures.name_left_out(as_failures=minds_left_out)
+        failures.report_skipped(as_failures=fail_on_skipped)
     failures.end()
 
 
 @contextmanager
-def _bar(title: str, tally: Tally) -> Iterator[None]:
+def _bar(title: str, tally: ProgressCounter) -> Iterator[None]:
     from rich.console import Console
     from rich.markup import escape
     from rich.progress import BarColumn, Progress, ProgressColumn, Task, TextColumn

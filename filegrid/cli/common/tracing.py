@@ -1,4 +1,4 @@
-"""`--trace`: where the time of a command went."""
+"""`--trace`: print a timing breakdown of a command."""
 
 from __future__ import annotations
 
@@ -13,41 +13,41 @@ if TYPE_CHECKING:
     from filegrid.client.blocking import Grid
     from filegrid.protocol.wire.trace_pb2 import Spent
 
-LEAST_SHARE = 0.01
-"""Of the whole; less is not worth a line."""
+MIN_FRACTION = 0.01
+"""The smallest fraction of the total time that gets its own line."""
 
 
 def traced(grid: Grid) -> Grid:
-    """The same; when the command ends, it tells where the time went that it used this."""
+    """Return a traced view of `grid`, and print the timings when the command ends."""
     from filegrid.client.blocking import Grid
     from filegrid.client.core.tracing import TracedRunner
 
     trace = grid.client.access.runtime.tracer.begin(wants_all=True)
 
-    def tell() -> None:
+    def print_timings() -> None:
         spent = trace.spent(trace.now() - trace.began_at)
         note(f"{_ms(spent.microseconds)}  request {trace.name}")
-        for line in lines(spent, LEAST_SHARE * spent.microseconds):
+        for line in lines(spent, MIN_FRACTION * spent.microseconds):
             note(line)
 
-    click.get_current_context().call_on_close(tell)
+    click.get_current_context().call_on_close(print_timings)
     return Grid(grid.client, TracedRunner(grid.runner, trace))
 
 
-def lines(spent: Spent, least_microseconds: float, indent: str = "  ") -> Iterator[str]:
-    """What took longest comes first; below what was asked of a node, what that says of it."""
+def lines(spent: Spent, min_microseconds: float, indent: str = "  ") -> Iterator[str]:
+    """Yield the lines of a timing tree, slowest first, with each node's own timings indented."""
     found: list[tuple[int, str, Spent | None]]
     found = [(one.microseconds, one.name, None) for one in spent.parts]
     for asked in spent.asked:
         text = f"{asked.node} {asked.call}"
         if asked.times > 1:
-            text += f", {asked.times} times; the slowest, {_ms(asked.slowest_microseconds)}:"
+            text += f", {asked.times} calls; the slowest took {_ms(asked.slowest_microseconds)}:"
         found.append((asked.microseconds, text, asked.slowest))
     for microseconds, text, within in sorted(found, key=lambda one: -one[0]):
-        if microseconds >= least_microseconds:
+        if microseconds >= min_microseconds:
             yield f"{indent}{_ms(microseconds)}  {shown(text)}"
             if within is not None:
-                yield from lines(within, least_microseconds, indent + "    ")
+                yield from lines(within, min_microseconds, indent + "    ")
 
 
 def _ms(microseconds: int) -> str:

@@ -12,7 +12,7 @@ import hmac
 from datetime import datetime, timezone
 from typing import NamedTuple, Protocol
 
-from filegrid.auth.access_keys import as_asker, signing_key
+from filegrid.auth.access_keys import encode_holder, signing_key
 from filegrid.client import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.gateway.callers import Callers
@@ -103,7 +103,7 @@ class Sessions:
 
     async def user(self, request: Request) -> User:
         asker, holder = await self._principal(request), request.identity
-        if holder is not None and asker == as_asker(holder):
+        if holder is not None and asker == encode_holder(holder):
             await self._callers.acting_for(asker).status()  # only the heads know of revocations
             return User(holder.name, has_key=False)
         today = _day(int(self._now()) + SESSION_SECONDS)
@@ -121,7 +121,7 @@ class Sessions:
         holder = request.identity
         if holder is None or holder.role not in USERS:
             raise login_required("not logged in")
-        return as_asker(holder)
+        return encode_holder(holder)
 
     async def _cookie_key(self, request: Request) -> str | None:
         """Return the access key of the session cookie, or None if there is no valid cookie."""

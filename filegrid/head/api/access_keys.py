@@ -7,7 +7,7 @@ from datetime import date, datetime, timedelta, timezone
 
 from twisted.logger import Logger
 
-from filegrid.auth.access_keys import holder_of, signing_key, token_of
+from filegrid.auth.access_keys import decode_holder, decode_link, signing_key
 from filegrid.auth.revocations import Revocations
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
 from filegrid.head.state.access_keys import hour_of
@@ -61,10 +61,10 @@ def resolve_acting_user(
         if request in GATEWAY_OWN_REQUESTS:
             return caller
         raise NotPermitted("a gateway may access files only on behalf of a user", caller.peer.name)
-    if (holder := holder_of(access_key, caller.peer.grid_id)) is not None:
+    if (holder := decode_holder(access_key, caller.peer.grid_id)) is not None:
         revocations.check(holder)
         return caller._replace(acting_for=holder.name)
-    if (token := token_of(access_key)) is not None:
+    if (token := decode_link(access_key)) is not None:
         return caller._replace(acting_for=view.opened_by(token, log_time_ms()).holder)
     found = view.key(access_key)
     if found is None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.auth.tickets import session_part
+from filegrid.auth.tickets import session_scope
 from filegrid.config.settings import Grid
 from filegrid.errors import GridError, NoSpace, Unavailable
 from filegrid.head.api.caller import asker_of, require_session
@@ -57,7 +57,9 @@ class AllocationHandlers:
         spread = request.spread if request.HasField("spread") else policy.spread
         needed = scheme.write_quorum(self._settings.min_replicas)
         candidates, suspects = self._capacity.candidates(), self._capacity.candidates(suspect=True)
-        ticket = self._tickets.maker(caller)(session_part(unique_id(SessionId(request.session), 0)))
+        ticket = self._tickets.maker(caller)(
+            session_scope(unique_id(SessionId(request.session), 0))
+        )
         answer = head_pb2.Allocation(replication=scheme.encode(), ticket=ticket)
         if spread == values_pb2.SPREAD_HOST:
             answer.spread = values_pb2.SPREAD_HOST

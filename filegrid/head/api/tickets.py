@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.logger import Logger
 
-from filegrid.auth.tickets import SECRET_BYTES, Keys
+from filegrid.auth.tickets import SECRET_BYTES, TicketKeyring
 from filegrid.errors import Busy, GridError, UnsupportedVersion
 from filegrid.head.state.tickets import TO_END
 from filegrid.head.state.view import NamespaceView
@@ -62,7 +62,7 @@ class TicketIssuer(Worker):
         # after a restore the servers still check tickets with the secrets of the old lineage.
         self._distributing_first_secret = False
         # Cached values, invalidated when a command that affects tickets is applied.
-        self._cached_keys: tuple[Keys, int] | None = None
+        self._cached_keys: tuple[TicketKeyring, int] | None = None
         self._is_open: bool | None = None
 
     def applied(
@@ -131,10 +131,10 @@ class TicketIssuer(Worker):
             self._is_open = self._view.is_open
         return self._is_open
 
-    def _load_keys(self) -> tuple[Keys, int]:
+    def _load_keys(self) -> tuple[TicketKeyring, int]:
         if self._cached_keys is None:
             keys, begun_ms = self._view.ticket_keys()
-            self._cached_keys = Keys.from_wire(keys), begun_ms
+            self._cached_keys = TicketKeyring.from_wire(keys), begun_ms
         return self._cached_keys
 
 

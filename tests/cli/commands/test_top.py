@@ -9,7 +9,7 @@ from typing import NoReturn
 from rich.console import Console
 
 from filegrid.cli.commands import status as condition
-from filegrid.cli.commands.top import picture
+from filegrid.cli.commands.top import render_screen
 from filegrid.cli.common.output import INTERRUPTED
 from filegrid.errors import Unavailable
 from tests.cli.commands.test_files import CommandCase
@@ -60,5 +60,5 @@ class Watching(CommandCase):
         state["chunk_servers"][0]["rack"] = "[red]dc\x1b[1m"
         console = Console(width=200)
         with console.capture() as capture:
-            console.print(picture(state))
+            console.print(render_screen(state))
         self.assertIn("[red]dc\\x1b[1m", capture.get())

@@ -22,7 +22,7 @@ class WaitingTests(GridCase):
 
     def test_well(self) -> None:
         """Nothing is said of a grid that answers."""
-        self.run_(notices.tell_of_waiting(self.client))
+        self.run_(notices.explain_wait(self.client))
         self.assertEqual(self.said, [])
 
     def test_stopped(self) -> None:
@@ -30,7 +30,7 @@ class WaitingTests(GridCase):
         self.grid.advance(5)
         for head in self.grid.heads:
             head.kill()
-        self.run_(notices.tell_of_waiting(self.client))
+        self.run_(notices.explain_wait(self.client))
         (line,) = self.said
         self.assertIn("filegrid: no head can be reached (head-1:7000: ", line)
         self.assertIn("waiting for it, up to 30 s", line)
@@ -44,7 +44,7 @@ class WaitingTests(GridCase):
         for head in self.grid.heads[1:]:
             head.kill()
         self.grid.advance(5)
-        self.run_(notices.tell_of_waiting(self.client))
+        self.run_(notices.explain_wait(self.client))
         (line,) = self.said
         self.assertIn("filegrid: no head leads yet", line)
         for head in self.grid.heads[1:]:
@@ -57,6 +57,6 @@ class WaitingTests(GridCase):
             ends = datetime.fromtimestamp(time.time() + days * 86400, timezone.utc)
             client = SimpleNamespace(certificate_expires_at=ends)
             grid: Any = SimpleNamespace(client=client, runner=SimpleNamespace(post=lambda _: None))
-            notices.tell(grid)
+            notices.start_notices(grid)
             self.assertEqual(len(self.said), count, self.said)
         self.assertIn(f"your certificate ends on {ends:%Y-%m-%d}", self.said[0])

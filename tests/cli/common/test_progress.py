@@ -7,7 +7,7 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli.common.progress import SPEED_SECONDS, Tally, progress
+from filegrid.cli.common.progress import SPEED_SECONDS, ProgressCounter, progress
 from filegrid.client.tree import Usage
 
 MB = 1000 * 1000
@@ -16,7 +16,7 @@ MB = 1000 * 1000
 class Tallies(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 100.0
-        self.tally = Tally(lambda: self.now)
+        self.tally = ProgressCounter(lambda: self.now)
 
     def test_total(self) -> None:
         """A total that still grows says so; once all was counted the time left is known."""

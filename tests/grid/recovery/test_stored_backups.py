@@ -9,7 +9,7 @@ from filegrid.chunk.store import Store
 from filegrid.client.grid import GridClient
 from filegrid.client.tools.fsck import Checker, Finding
 from filegrid.config.settings import BackupSettings
-from filegrid.deploy.surviving_state import newest
+from filegrid.deploy.surviving_state import newest_backup
 from filegrid.errors import Unavailable
 from filegrid.head.recovery import scheduled_backups
 from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
@@ -51,7 +51,7 @@ class Keeping(HeadsCase):
             for chunk in store.load():
                 salvage.add(store.header(chunk.id))
             stores.append(store)
-        found = newest(salvage.take(STORED_AS), stores)
+        found = newest_backup(salvage.take(STORED_AS), stores)
         assert found is not None
         return found
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.auth.tickets import Keys
+from filegrid.auth.tickets import TicketKeyring
 from filegrid.errors import TicketRefused
 from filegrid.levels import Level
 from filegrid.protocol.wire import journal_pb2 as journal
@@ -19,8 +19,8 @@ class TicketKeys(NamespaceTestCase):
         self.grid.does(begin_ticket_period=journal.BeginTicketPeriod(secret=secret))
 
     @property
-    def keys(self) -> Keys:
-        return Keys.from_wire(self.grid.namespace.ticket_keys()[0])
+    def keys(self) -> TicketKeyring:
+        return TicketKeyring.from_wire(self.grid.namespace.ticket_keys()[0])
 
     def test_periods(self) -> None:
         """Each begins at its log time; of the secrets the last three are kept."""
@@ -31,7 +31,7 @@ class TicketKeys(NamespaceTestCase):
             self.assertEqual(self.grid.namespace.ticket_keys()[1], self.grid.now_ms)
         self.begin()
         secrets = tuple(bytes([number]) * 32 for number in (2, 3, 4))
-        self.assertEqual(self.keys, Keys(period=5, newest=4, secrets=secrets))
+        self.assertEqual(self.keys, TicketKeyring(period=5, newest=4, secrets=secrets))
 
     def test_right_taken_away(self) -> None:
         """No ticket of before serves in the next period then; giving rights ends none."""
