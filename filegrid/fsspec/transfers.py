@@ -11,6 +11,7 @@ from typing import Any
 from fsspec.callbacks import DEFAULT_CALLBACK
 
 from filegrid.client import GridClient
+from filegrid.client.local.folders import make_folders
 from filegrid.fsspec.operations import do_all, look, make
 from filegrid.fsspec.plans import Pairs
 
@@ -42,7 +43,7 @@ async def download(
     """To a file of this machine; of a folder, only itself."""
     stat, local = await look(client, path), Path(target)
     folder = local if stat.is_folder else local.parent
-    await client.runtime.threads.run(partial(folder.mkdir, parents=True, exist_ok=True))
+    await client.runtime.threads.run(make_folders, folder)
     if not stat.is_folder:
         callback.set_size(stat.size)
         await client.get(path, local, moved=callback.relative_update, **choices)

@@ -13,6 +13,7 @@ from pathlib import Path, PurePath, PurePosixPath
 
 from filegrid.client import FileClient, normal
 from filegrid.client.core.attributes import PERMISSION_BITS
+from filegrid.client.local.folders import make_folders
 from filegrid.client.local.partial_file import partial_name
 from filegrid.client.local.streams import local_errors
 from filegrid.client.read.download import new_token
@@ -84,7 +85,7 @@ class LocalBackups:
         """
         original, backup = self._target, self._folder
         with local_errors(backup):
-            backup.mkdir(_mode(original) | 0o700, parents=True, exist_ok=True)
+            make_folders(backup, _mode(original) | 0o700)
         for name in folder.relative_to(self._target).parts:
             original, backup = original / name, backup / name
             make_folder(backup, _mode(original))

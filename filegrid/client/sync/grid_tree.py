@@ -252,25 +252,35 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
 
     async def remove(self, pair: _Pair) -> None:
         assert pair.target is not None
+        stat = pair.target.stat
         with suppress(NoSuchPath):  # another client removed it first
-            await self._remove(pair.target.stat, pair.inner)
+            if not stat.is_folder:
+                await self._client.remove(stat.path, if_version=stat.version)
+            elif self._rules.excludes:
+                await self._remove_unless_excluded(stat.path, pair.inner)
+            else:
+                await self._client.remove(stat.path, recursive=True)
 
-    async def _remove(self, stat: Stat, inner: str) -> bool:
-        """Remove an entry, and return False if excluded entries below it remain."""
-        if not stat.is_folder:
-            await self._client.remove(stat.path, if_version=stat.version)
-            return True
-        if not self._rules.excludes:
-            await self._client.remove(stat.path, recursive=True)
-            return True
+    async def _remove_unless_excluded(self, top: str, top_inner: str) -> None:
+        """Remove a folder's tree, except for excluded entries and the folders above them."""
         client = self._client
-        below = [GridEntry(client, one.name, one) async for one in client.listdir(stat.path)]
-        visible = self._visible(f"{inner}/", below)
-        gone = [await self._remove(one.stat, f"{inner}/{one.name}") for one in visible]
-        if len(visible) < len(below) or not all(gone):
-            return False
-        await client.remove(stat.path)
-        return True
+        folders = [(top, top_inner)]
+        kept: set[str] = set()
+        for path, inner in folders:  # grows as folders are listed
+            below = [GridEntry(client, one.name, one) async for one in client.listdir(path)]
+            visible = self._visible(f"{inner}/", below)
+            if len(visible) < len(below):
+                kept.add(path)
+            for entry in visible:
+                if entry.stat.is_folder:
+                    folders.append((entry.stat.path, f"{inner}/{entry.name}"))
+                else:
+                    await client.remove(entry.stat.path, if_version=entry.stat.version)
+        for path, _ in reversed(folders):
+            if path in kept:
+                kept.add(posixpath.dirname(path))
+            else:
+                await client.remove(path)
 
     def plan_hard_links(self, groups: Sequence[Sequence[_Pair]]) -> None:
         for group in groups:

@@ -262,32 +262,45 @@ def _set_permissions(path: Path, mode: int) -> None:
 
 
 def remove(path: Path, inner: str, excludes: Excludes) -> bool:
-    """Remove a file, link or folder, but not what is excluded in it; whether all of it is gone.
+    """Remove a file, link or folder, except for excluded entries and the folders above them.
 
     :param inner: its path below the folder that is transferred.
+    :returns: whether `path` is gone.
     """
-    with local_errors(path):
-        try:
-            info = path.lstat()
-            if not stat.S_ISDIR(info.st_mode):
-                path.unlink()
-                return True
+    pending = [(path, inner)]
+    folders: list[Path] = []  # parents before their children
+    kept: set[Path] = set()
+    while pending:
+        current, inner = pending.pop()
+        children = _unlink_or_list(current)
+        if children is None:
+            continue
+        folders.append(current)
+        for name, is_folder in children:
+            deeper = f"{inner}/{grid_name(name)}"
+            if excludes.match(deeper, is_folder=is_folder):
+                kept.add(current)
+            else:
+                pending.append((current / name, deeper))
+    for folder in reversed(folders):
+        if folder in kept:
+            kept.add(folder.parent)
+        else:
+            with local_errors(folder), suppress(FileNotFoundError):
+                folder.rmdir()
+    return path not in kept
+
+
+def _unlink_or_list(path: Path) -> list[tuple[str, bool]] | None:
+    """Remove a file or link, or return a folder's names, each with whether it is a folder."""
+    with local_errors(path), suppress(FileNotFoundError):
+        info = path.lstat()
+        if stat.S_ISDIR(info.st_mode):
             _open(path, info)
             with os.scandir(path) as found:
-                below = [(one.name, one.is_dir(follow_symlinks=False)) for one in found]
-        except FileNotFoundError:
-            return True
-    is_empty = True
-    for name, is_folder in below:
-        deeper = f"{inner}/{grid_name(name)}"
-        if excludes.match(deeper, is_folder=is_folder):
-            is_empty = False
-        else:
-            is_empty &= remove(path / name, deeper, excludes)
-    if is_empty:
-        with local_errors(path), suppress(FileNotFoundError):
-            path.rmdir()
-    return is_empty
+                return [(one.name, one.is_dir(follow_symlinks=False)) for one in found]
+        path.unlink()
+    return None
 
 
 def _open(path: Path, info: os.stat_result) -> None:

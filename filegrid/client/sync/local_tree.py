@@ -11,6 +11,7 @@ from typing import TypeAlias
 from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client import Window
+from filegrid.client.local.folders import make_folders
 from filegrid.client.local.partial_file import remove_if_abandoned
 from filegrid.client.local.save_batches import BATCH_SIZE, Saves
 from filegrid.client.local.streams import local_errors
@@ -130,7 +131,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
             return True
         if self._rules.exact:
             with local_errors(root):
-                root.parent.mkdir(parents=True, exist_ok=True)
+                make_folders(root.parent)
         is_new = make_folder(root, source.mode)
         self._folder_attributes.append(Dress(root, source.mode, source.modified_ns))
         return is_new
