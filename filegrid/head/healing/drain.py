@@ -19,6 +19,7 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
+from filegrid.head.plurals import plural
 from filegrid.head.servers.deficits import DrainBacklog
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State

@@ -11,6 +11,7 @@ from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.healing.pruner import Pruner
 from filegrid.head.healing.re_replication import Repair
 from filegrid.head.healing.rebalancer import Balance
+from filegrid.head.plurals import plural
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.servers.roster import RecordEvent
