@@ -8,7 +8,7 @@ from pathlib import Path
 import click
 
 from filegrid.cli.common.connection import as_json, open_grid
-from filegrid.cli.common.output import human_bytes, print_json
+from filegrid.cli.common.output import counted, human_bytes, print_json
 
 
 @click.command()

@@ -8,7 +8,7 @@ import click
 
 from filegrid.cli.commands.status import table
 from filegrid.cli.common.connection import as_json, grid_paths, human, open_grid
-from filegrid.cli.common.output import human_bytes, print_json, shown
+from filegrid.cli.common.output import counted, human_bytes, print_json, shown
 
 if TYPE_CHECKING:
     from filegrid.client.grid import GridClient
@@ -38,7 +38,7 @@ def df(as_json: bool) -> None:
     files, trash, removed = found["files"], found["trash"], found["removed"]
     backups = found["backups"]
     rows = [
-        ("files", human_bytes(files["bytes"]), f"{files['files']} files"),
+        ("files", human_bytes(files["bytes"]), counted(files["files"], "file")),
         (
             "trash",
             human_bytes(trash["bytes"]),

@@ -10,7 +10,7 @@ import click
 from filegrid.cli.commands.forecast import split_targets
 from filegrid.cli.commands.status import work_line
 from filegrid.cli.common.connection import as_json, open_grid
-from filegrid.cli.common.output import human_bytes, note, print_json
+from filegrid.cli.common.output import counted, human_bytes, note, print_json
 
 POLL_SECONDS = 1.0
 """The polling interval of --wait."""

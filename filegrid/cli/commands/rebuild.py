@@ -18,7 +18,7 @@ from filegrid.cli.commands.restore import (
     warn_about_grants,
 )
 from filegrid.cli.common.connection import as_json
-from filegrid.cli.common.output import print_json, shown
+from filegrid.cli.common.output import counted, print_json, shown
 from filegrid.config.schema import expand_home
 from filegrid.deploy.surviving_state import newest_backup, scan, stored_revocations
 from filegrid.protocol.wire.backup_pb2 import BackupHeader

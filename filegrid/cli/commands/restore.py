@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, BinaryIO
 import click
 
 from filegrid.cli.commands.ls import local_time
-from filegrid.cli.common.output import note
+from filegrid.cli.common.output import counted, note
 from filegrid.config.schema import expand_home
 from filegrid.deploy.surviving_state import (
     MetadataSource,

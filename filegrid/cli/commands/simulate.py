@@ -78,7 +78,7 @@ def numbers(ctx: click.Context, param: click.Parameter, value: str | None) -> fr
 @click.option("--seed", "--seeds", "seeds", type=Seeds(), default="1-20", show_default=True,
               help="A seed or a range of seeds, with one run for each.")  # fmt: skip
 @click.option("--minutes", type=click.FloatRange(min=0.05), default=10.0, show_default=True,
-              help="Simulated minutes of faults. A fault-free recovery phase follows.")  # fmt: skip
+              help="Simulated minutes of faults; a recovery phase follows.")  # fmt: skip
 @click.option(
     "--hours",
     type=click.FloatRange(min=0.001),
@@ -97,7 +97,7 @@ def numbers(ctx: click.Context, param: click.Parameter, value: str | None) -> fr
 @click.option("--faults", callback=fault_names, metavar="NAME,NAME",
               help="Inject only these kinds of fault.")  # fmt: skip
 @click.option("--only", "strikes", callback=numbers, metavar="N,N",
-              help="Inject only the faults with these numbers, to repeat a shrunk run.")  # fmt: skip
+              help="Inject only these numbered faults, to repeat a shrunk run.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 256), default=os.cpu_count() or 1,
               help="Number of parallel runs.  [default: one per processor]")  # fmt: skip
 @click.option("--shrink/--no-shrink", "shrinks", default=True, show_default=True,

@@ -13,7 +13,7 @@ import click
 
 from filegrid.cli.commands.ls import local_time
 from filegrid.cli.common.connection import as_json, grid_paths, open_grid
-from filegrid.cli.common.output import error_line, human_bytes, note, print_json, shown
+from filegrid.cli.common.output import counted, error_line, human_bytes, note, print_json, shown
 from filegrid.errors import IntegrityError, Unavailable
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ import click
 
 from filegrid.cli.commands.status import poll_status, work_line
 from filegrid.cli.common.connection import open_grid
-from filegrid.cli.common.output import error_line, human_bytes, shown
+from filegrid.cli.common.output import counted, error_line, human_bytes, shown
 from filegrid.errors import Unavailable
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 import click
 
 from filegrid.cli.common.notices import start_notices
-from filegrid.cli.common.output import Invocation, error_line, note
+from filegrid.cli.common.output import Invocation, counted, error_line, note
 from filegrid.errors import AlreadyExists, GridError
 from filegrid.paths import MAX_FOUND_PATH_BYTES, split_path
 
