@@ -18,7 +18,7 @@ from filegrid.storage.backup_file import HEADER_BYTES, verify
 
 if TYPE_CHECKING:
     from filegrid.chunk.store import Store
-    from filegrid.head.recovery.salvage import Salvage, Version
+    from filegrid.head.recovery.salvage import Salvage, SalvagedVersion
     from filegrid.protocol.wire.access_pb2 import Revocation
 
 
@@ -95,7 +95,9 @@ def _read(state: Path, length: int, offset: int) -> bytes:
         return file.read(length)
 
 
-def newest_backup(versions: Iterable[Version], stores: list[Store]) -> MetadataSource | None:
+def newest_backup(
+    versions: Iterable[SalvagedVersion], stores: list[Store]
+) -> MetadataSource | None:
     """Return the newest complete automatic backup, or None."""
     best: MetadataSource | None = None
     for version in versions:
@@ -112,7 +114,7 @@ def newest_backup(versions: Iterable[Version], stores: list[Store]) -> MetadataS
     return best
 
 
-def _reading(version: Version, stores: list[Store]) -> Callable[[int, int], bytes]:
+def _reading(version: SalvagedVersion, stores: list[Store]) -> Callable[[int, int], bytes]:
     """Return a function that reads a complete file version from verified replicas.
 
     :raises GridError: if a chunk has no good replica.

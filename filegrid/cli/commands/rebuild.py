@@ -26,7 +26,7 @@ from filegrid.storage.backup_file import HEADER_BYTES, STORED_AS
 
 if TYPE_CHECKING:
     from filegrid.deploy.previous_home import PreviousHome
-    from filegrid.head.recovery.rebuild import Rebuilt
+    from filegrid.head.recovery.rebuild import RebuildResult
 
 MAX_SHOWN = 20
 """The maximum number of /lost+found paths to print. `--json` lists all."""
@@ -76,7 +76,7 @@ def rebuild(home: Path, old: Path, head: str, without_backup: bool, as_json: boo
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _RebuildOutcome:
-    rebuilt: Rebuilt
+    rebuilt: RebuildResult
     backup: BackupHeader | None
     lineage: int
     chunks: int
@@ -124,7 +124,7 @@ def _rebuild(
 ) -> _RebuildOutcome:
     """Scan the chunks in the new home, and build the first head's data folder from them."""
     from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
-    from filegrid.head.recovery.rebuild import begin_anew, rebuild
+    from filegrid.head.recovery.rebuild import initialize_empty_state, rebuild
     from filegrid.head.recovery.salvage import Salvage
     from filegrid.head.state.schema import open_schema
     from filegrid.storage.disk import RealDisk
@@ -133,7 +133,7 @@ def _rebuild(
     stores = [scan(path, grid_id, salvage) for path in previous_home.chunk_folders(home)]
     stored = salvage.take(STORED_AS)
     backup = newest_backup(stored, stores) if with_backup else None
-    rebuilt: list[Rebuilt] = []
+    rebuilt: list[RebuildResult] = []
 
     def fill(path: str) -> sqlite3.Connection:
         if backup is not None:
@@ -142,7 +142,7 @@ def _rebuild(
         else:
             database = disk.database(path)
             open_schema(database)
-            begin_anew(database, grid_id)
+            initialize_empty_state(database, grid_id)
         rebuilt.append(rebuild(database, salvage, replication=replication))
         return database
 

@@ -153,7 +153,7 @@ class InlineFlusher(Worker):
 
         :raises Busy: if the file is still unflushed.
         """
-        if self._namespace.waiting_places(content_id):
+        if self._namespace.unflushed_keys(content_id):
             self.need(content_id)
             raise Busy(
                 "the file's inline data is still being flushed to chunk servers",
@@ -238,12 +238,12 @@ class InlineFlusher(Worker):
 
         Data that arrives meanwhile waits for the next flush.
         """
-        places = self._namespace.waiting_places()
+        places = self._namespace.unflushed_keys()
         while places or self._priority:
             if self._priority:
                 content_id = next(iter(self._priority))
                 del self._priority[content_id]
-                page = self._namespace.waiting_places(content_id)
+                page = self._namespace.unflushed_keys(content_id)
             else:
                 page, places = places[:MAX_FLUSHED_FILES], places[MAX_FLUSHED_FILES:]
             yield self._namespace.waiting(page)

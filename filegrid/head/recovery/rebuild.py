@@ -1,9 +1,9 @@
-"""A namespace made of what chunk servers hold, on top of the newest backup where there is one.
+"""Rebuild a namespace from the chunks on the chunk servers and the newest backup, if any.
 
-What a version's session tells is used first: one that the backup saw end without publishing it was
-given up. Everything else that is not in the backup is newer than it. Whole versions get their path,
-the newest where several claim one; what has to give way, and what is not whole, goes to
-``/lost+found``: nothing is thrown away.
+A version is skipped as abandoned if the backup shows that its session ended without publishing it.
+Any other version missing from the backup is newer than the backup. Complete versions get their
+recorded path, and the newest wins if several claim it. Displaced and incomplete versions go to
+``/lost+found``, so no data is discarded.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from filegrid.errors import InvalidPath, InvalidRequest
-from filegrid.head.recovery.salvage import Salvage, Version
+from filegrid.head.recovery.salvage import Salvage, SalvagedVersion
 from filegrid.head.state.attributes import checked
 from filegrid.head.state.contents import Contents
 from filegrid.head.state.schema import ROOT, RegisterFile, set_level
@@ -26,7 +26,7 @@ from filegrid.protocol.wire.values_pb2 import Publish
 LOST = "lost+found"
 
 MAX_LOST_NAME_BYTES = 200
-"""Of the old name; the version's id follows, and names have 255 bytes at most."""
+"""The bytes kept of a name in /lost+found. The content id follows, within the 255-byte limit."""
 
 _IS_CONTENT = "SELECT 1 FROM contents WHERE content_id = ?"
 _IS_NAMED = "SELECT 1 FROM chunks WHERE chunk_id = ? LIMIT 1"
@@ -35,33 +35,33 @@ _CONTENTS_OF_CHUNKS = """SELECT content_id, chunk_id FROM chunks JOIN contents U
 
 
 @dataclass(slots=True)
-class Rebuilt:
-    """What came of it."""
+class RebuildResult:
+    """The results of a rebuild."""
 
     found: int = 0
-    """Versions that the backup did not have and that got their path."""
+    """The number of versions missing from the backup that were recovered at their paths."""
     lost: list[str] = field(default_factory=list)
-    """What was put under /lost+found."""
+    """The paths created under /lost+found."""
     given_up: int = 0
-    """Versions whose upload had ended, unpublished, when the backup was made."""
+    """The number of versions whose upload had been abandoned when the backup was made."""
     lacking: int = 0
-    """Files of the backup of which chunks are not there."""
+    """The number of files in the backup that have missing chunks."""
 
 
-def begin_anew(database: sqlite3.Connection, grid_id: str) -> None:
-    """Make an empty state a grid's own, as if its log had had one entry; there is no backup."""
+def initialize_empty_state(database: sqlite3.Connection, grid_id: str) -> None:
+    """Initialize an empty state as if one entry had been applied, when there is no backup."""
     registers = RegisterFile(database)
     registers.now.grid_id = grid_id
     registers.now.applied_epoch = registers.now.applied_index = 1
     registers.save()
 
 
-def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int) -> Rebuilt:
-    """Add what was salvaged to a state. Blocks.
+def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int) -> RebuildResult:
+    """Add the salvaged file versions to a state. This blocks.
 
-    :param replication: for versions that do not say it.
+    :param replication: the default for versions that do not record their replication.
     """
-    work = _Rebuilding(database, replication)
+    work = _Rebuilder(database, replication)
     database.execute("BEGIN IMMEDIATE")
     work.end_uploads()
     work.make_whole(salvage)
@@ -79,11 +79,11 @@ def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int)
     return work.rebuilt
 
 
-class _Rebuilding:
-    """One rebuild, in the transaction of its caller."""
+class _Rebuilder:
+    """One rebuild, run in the caller's transaction."""
 
     def __init__(self, database: sqlite3.Connection, replication: int) -> None:
-        self.rebuilt = Rebuilt()
+        self.rebuilt = RebuildResult()
         self._database = database
         self._replication = replication
         self._registers = RegisterFile(database)
@@ -93,24 +93,24 @@ class _Rebuilding:
         self._level = Level.FIRST
 
     def end_uploads(self) -> None:
-        """What was staged when the backup was made is found again among the chunks."""
+        """Drop the backup's staged chunks, which the salvage finds again."""
         for session in all_sessions(self._database):
             self._contents.end_uploads(session)
 
     def make_whole(self, salvage: Salvage) -> None:
-        """Files of the backup may name parts that were put together, and collected, since."""
-        for last_part, index, chunk in salvage.made_whole():
+        """Update files in the backup whose extents have since been merged and collected."""
+        for last_part, index, chunk in salvage.merged_chunks():
             self._contents.make_whole(last_part, index, chunk, [])
 
     def finish(self) -> None:
         self._tree.end()
         now = self._registers.now
-        if self._level > now.level:  # heads that do not know what is in there must not take it
+        if self._level > now.level:  # heads of older releases must reject this state
             now.level = self._level
             set_level(self._database, now.level)
         self._registers.save()
 
-    def add(self, version: Version) -> None:
+    def add(self, version: SalvagedVersion) -> None:
         if self._is(_IS_CONTENT, version.content_id):
             return
         session = session_of(version.content_id)
@@ -119,9 +119,9 @@ class _Rebuilding:
             return
         chunks = [chunk for run in version.runs.values() for chunk in run]
         if all(self._is(_IS_NAMED, one.id) for chunk in chunks for one in chunk.stored):
-            return  # an append that kept nothing of its own
+            return  # an append with no surviving chunks of its own
         if not version.whole:
-            self._keep_parts(version)
+            self._save_incomplete(version)
         elif (place := self._place(version)) is not None:
             self._add_file(*place, version.content_id, version, chunks)
             self.rebuilt.found += 1
@@ -131,8 +131,8 @@ class _Rebuilding:
             self._add_file(folder, name, version.content_id, version, chunks)
             self.rebuilt.lost.append(f"{path}/{name.decode()}")
 
-    def _place(self, version: Version) -> tuple[int, bytes] | None:
-        """The folder and name of its path, made free; None where something else keeps it."""
+    def _place(self, version: SalvagedVersion) -> tuple[int, bytes] | None:
+        """Free a version's path and return its folder and name, or None if it stays occupied."""
         try:
             names = split_path(version.path)
         except InvalidPath:
@@ -156,20 +156,20 @@ class _Rebuilding:
             self.rebuilt.lost.append(f"{path}/{aside.decode()}")
         return folder, last
 
-    def _keep_parts(self, version: Version) -> None:
-        """What there is of a version that is not whole: each run of its chunks as a file."""
+    def _save_incomplete(self, version: SalvagedVersion) -> None:
+        """Save an incomplete version in /lost+found, as one file per run of chunks."""
         folder, path = self._lost_folder()
         name = _lost_name(version.path, version.content_id).decode()
         parts = self._add_folder(folder, name, version)
         for first, run in version.runs.items():
-            # The id of one of its chunks, which is no content's; unless it is another part's, of a
-            # version that kept the same chunks: then that one will do.
+            # Use one of the run's chunk ids as the content id. If all are taken, another version
+            # with the same chunks has already saved this run.
             ids = (one.id for chunk in run for one in chunk.stored)
             if content_id := next((one for one in ids if not self._is(_IS_CONTENT, one)), None):
                 self._add_file(parts, f"from-chunk-{first:08}".encode(), content_id, version, run)
         self.rebuilt.lost.append(f"{path}/{name}/")
 
-    def _add_folder(self, parent: int, name: str, version: Version) -> int:
+    def _add_folder(self, parent: int, name: str, version: SalvagedVersion) -> int:
         return self._tree.add_folder(
             parent,
             name.encode(),
@@ -182,7 +182,7 @@ class _Rebuilding:
         folder: int,
         name: bytes,
         content_id: bytes,
-        version: Version,
+        version: SalvagedVersion,
         chunks: Sequence[Chunk],
     ) -> None:
         publish = Publish(
@@ -195,7 +195,7 @@ class _Rebuilding:
         stored = [one.id for chunk in chunks for one in chunk.stored]
         shared = sum(self._is(_IS_NAMED, one) for one in stored)
         for one in stored:
-            self._contents.forget_released(one, may_be_named=False)  # it is named again
+            self._contents.forget_released(one, may_be_named=False)  # referenced again
         attributes = _attributes(version) if version.whole else None
         if attributes is not None:
             self._level = max(self._level, Level.ATTRIBUTES)
@@ -214,17 +214,17 @@ class _Rebuilding:
         self._contents.publish(
             publish,
             node,
-            asked=False,  # no chunk says so: it follows the policy of its folder from now on
+            asked=False,  # chunks do not record this, so the folder's policy applies
             base=b"",
             chunks=chunks,
         )
         self._registers.now.chunks -= shared
-        # Of the versions to come some share chunks with this one, or want its path.
+        # Later versions may share chunks with this one, or claim its path.
         self._contents.write()
         self._tree.reread()
 
     def _lost_folder(self) -> tuple[int, str]:
-        """Its number and path; made when it is needed first."""
+        """Return the id and path of /lost+found, creating the folder on first use."""
         if self._lost is None:
             name, number = LOST, 0
             while (there := self._tree.child(ROOT, name.encode())) and not there.is_folder:
@@ -240,8 +240,8 @@ class _Rebuilding:
         return self._database.execute(question, (unique_id,)).fetchone() is not None
 
 
-def _attributes(version: Version) -> bytes | None:
-    """As they are stored; None where there are none that can be."""
+def _attributes(version: SalvagedVersion) -> bytes | None:
+    """Return a version's serialized attributes, or None if they are missing or invalid."""
     if version.attributes is None:
         return None
     try:
@@ -251,7 +251,7 @@ def _attributes(version: Version) -> bytes | None:
 
 
 def _lost_name(path: str, content_id: bytes) -> bytes:
-    """A name that tells where it was, and is nobody else's."""
+    """Return a unique name for /lost+found, based on the original file name."""
     name = path.rpartition("/")[2].encode("utf-8", "replace").replace(b"\0", b"_")
     kept = name[:MAX_LOST_NAME_BYTES].decode("utf-8", "ignore") or "unnamed"
     return f"{kept}.{content_id.hex()}".encode()

@@ -1,9 +1,9 @@
-"""Files out of what chunks say of themselves: the pure part of a rebuild.
+"""Reconstruct file versions from chunk headers: the I/O-free part of a rebuild.
 
-A chunk on disk names the version of a file that it was written for (its content id), its place
-there and the file's path at the time. That a version is whole shows in its last chunk: it says how
-many there are, or is shorter than the others. That the version was ever published, or was removed
-since, no chunk says: what comes out is the best that can be made of what is there.
+Each chunk on disk records the file version (content id) that it was written for, its index, and the
+file's path at that time. The last chunk shows whether a version is complete: it records the chunk
+count, or is shorter than the others. No chunk records whether its version was published or later
+removed, so the result is a best effort.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from filegrid.protocol.wire.values_pb2 import Attributes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Version:
-    """A version of a file, as far as its chunks were found.
+class SalvagedVersion:
+    """A file version, with those of its chunks that were found.
 
-    :ivar path: empty where no chunk says it.
-    :ivar runs: chunks next to each other, by the place of the first; one run from 0 on where the
-        version is whole.
-    :ivar chunk_bytes: length of all its chunks but the last.
-    :ivar attributes: as the writer of the file gave them, where a chunk says it.
+    :ivar path: empty if no chunk records it.
+    :ivar runs: the runs of consecutive chunks, by first index. A complete version has a single run
+        that starts at 0.
+    :ivar chunk_bytes: the length of every chunk but the last.
+    :ivar attributes: the attributes set by the writer, if a chunk records them.
     """
 
     content_id: ContentId
@@ -49,7 +49,7 @@ class Version:
 
 @dataclass(slots=True)
 class _Content:
-    """What was found of one version; `chunks` by their places."""
+    """The information found about one version. `chunks` is keyed by chunk index."""
 
     path: str = ""
     written_ms: int = 0
@@ -63,23 +63,23 @@ class _Content:
     attributes: Attributes | None = None
     chunks: dict[int, Chunk] = field(default_factory=dict)
     parts: dict[int, ChunkHeader] = field(default_factory=dict)
-    """Of chunks that are made of several, the one that was written for this version."""
+    """The extent written for this version, for each chunk that consists of extents."""
 
 
 class Salvage:
-    """Gathers headers of chunks; replicas may say different things of one chunk, all are taken.
+    """A collector of chunk headers. Differing headers from replicas of one chunk are all used.
 
-    All is kept in memory: some 500 bytes a chunk.
+    Everything is kept in memory, at about 500 bytes per chunk.
 
-    :ivar chunk_ids: of all chunks that are there, with the version that each was written for.
-    :ivar highest_lineage: in which one of them was written.
+    :ivar chunk_ids: every chunk found, with the content id that it was written for.
+    :ivar highest_lineage: the highest lineage in which any of them was written.
     """
 
     def __init__(self) -> None:
         self._contents: dict[bytes, _Content] = {}
         self._chunks: dict[bytes, Chunk] = {}
-        self._replaced: dict[bytes, bytes] = {}  # parts, by the chunks that were made of them
-        self._wholes: dict[bytes, tuple[list[bytes], int]] = {}  # their parts, and their places
+        self._replaced: dict[bytes, bytes] = {}  # extent id to merged chunk id
+        self._merged: dict[bytes, tuple[list[bytes], int]] = {}  # merged chunk to extents, index
         self.chunk_ids: dict[ChunkId, bytes] = {}
         self.highest_lineage = 0
 
@@ -88,7 +88,7 @@ class Salvage:
         self.chunk_ids[chunk.id] = origin.content_id
         self._chunks[chunk.id] = chunk
         if len(origin.content_id) != CHUNK_ID_BYTES or not chunk.length:
-            return  # it does not say what it is of, and stays where it is
+            return  # the chunk has no usable origin, so leave it alone
         self.highest_lineage = max(self.highest_lineage, lineage_of(session_of(origin.content_id)))
         content = self._contents.setdefault(origin.content_id, _Content())
         content.path = content.path or origin.path
@@ -102,7 +102,7 @@ class Salvage:
             content.base, content.inherited = origin.base_content_id, origin.inherited_chunks
             content.inherited_chunk = origin.inherited_chunk_id
         content.kept = content.kept or origin.kept
-        # Of several tries the last one counted.
+        # Of several attempts to write a chunk, the last one was published.
         if origin.HasField("whole"):
             other = content.parts.get(origin.index)
             if other is None or other.chunk.id < chunk.id:
@@ -110,38 +110,37 @@ class Salvage:
             return
         if parts := [part.chunk_id for part in origin.before]:
             self._replaced.update(dict.fromkeys(parts, chunk.id))
-            self._wholes[chunk.id] = parts, origin.index
+            self._merged[chunk.id] = parts, origin.index
         known = content.chunks.get(origin.index)
         if known is None or known.id < chunk.id:
             content.chunks[origin.index] = chunk
 
-    def take(self, path: str) -> list[Version]:
-        """The versions that were written as `path`, and leave them out of :meth:`versions`."""
+    def take(self, path: str) -> list[SalvagedVersion]:
+        """Remove and return the versions that were written as `path`."""
         ids = [one for one, content in self._contents.items() if content.path == path]
         taken = [self._version(one) for one in ids]
         for one in ids:
             del self._contents[one]
         return taken
 
-    def made_whole(self) -> Iterator[tuple[bytes, int, Chunk]]:
-        """Chunks that were put together of parts that are gone: the last part, their place, and
-        they themselves."""
-        for chunk_id, (parts, index) in self._wholes.items():
+    def merged_chunks(self) -> Iterator[tuple[bytes, int, Chunk]]:
+        """Yield (last extent id, index, chunk) for merged chunks that have a missing extent."""
+        for chunk_id, (parts, index) in self._merged.items():
             if not self._chunks.keys() >= set(parts):
                 yield parts[-1], index, self._chunks[chunk_id]
 
-    def versions(self) -> Iterator[Version]:
-        """All of them, in the order of their ids."""
+    def versions(self) -> Iterator[SalvagedVersion]:
+        """Yield all versions, sorted by content id."""
         for content_id in sorted(self._contents):
             yield self._version(content_id)
 
-    def _version(self, content_id: bytes) -> Version:
+    def _version(self, content_id: bytes) -> SalvagedVersion:
         content = self._contents[content_id]
         chunks, attributes = self._with_inherited(content)
         alone = {
             place: Chunk.from_wire(header.chunk)
             for place, header in content.parts.items()
-            if place not in chunks  # the parts before it are not all there
+            if place not in chunks  # some earlier extents are missing
         }
         chunks |= alone
         places = sorted(chunks)
@@ -158,7 +157,7 @@ class Salvage:
             and places == list(range(len(places)))
             and all(chunks[place].length == chunk_bytes for place in places[:-1])
         )
-        return Version(
+        return SalvagedVersion(
             content_id=ContentId(content_id),
             path=content.path,
             written_ms=content.written_ms,
@@ -170,10 +169,10 @@ class Salvage:
         )
 
     def _with_inherited(self, content: _Content) -> tuple[dict[int, Chunk], Attributes | None]:
-        """Its chunks, and those that an append kept of the versions before it; so its attributes.
+        """Return a version's chunks and attributes, including those that it inherited.
 
-        Of a version between two others nothing may be left: it had one short chunk, which the next
-        append wrote anew. So the way goes by the kept chunks, each to the version that wrote it.
+        An intermediate version can leave no trace, if the next append rewrote its only short chunk.
+        The search therefore follows each inherited chunk to the version that wrote it.
         """
         chunks = self._own(content)
         attributes = content.attributes
@@ -196,10 +195,9 @@ class Salvage:
         return chunks, attributes
 
     def _own(self, content: _Content) -> dict[int, Chunk]:
-        """The chunks that were written for a version, those that it has added a part to, and those
-        that it tells of by their ids."""
-        together = {place: self._together(header) for place, header in content.parts.items()}
-        chunks = {place: chunk for place, chunk in together.items() if chunk is not None}
+        """Return the chunks that a version wrote, extended, or lists by id in its headers."""
+        assembled = {place: self._assemble(header) for place, header in content.parts.items()}
+        chunks = {place: chunk for place, chunk in assembled.items() if chunk is not None}
         chunks |= content.chunks
         for place, chunk_id in enumerate(content.kept):
             if (present := self._present(chunk_id)) in self._chunks:
@@ -207,11 +205,11 @@ class Salvage:
         return chunks
 
     def _present(self, chunk_id: bytes) -> bytes:
-        """The chunk itself, or the one that was made of it and others since, where it is gone."""
+        """Return a chunk id, or that of the chunk it was merged into if it no longer exists."""
         return chunk_id if chunk_id in self._chunks else self._replaced.get(chunk_id, chunk_id)
 
-    def _together(self, last: ChunkHeader) -> Chunk | None:
-        """A chunk that is made of parts; None where some are missing."""
+    def _assemble(self, last: ChunkHeader) -> Chunk | None:
+        """Assemble a chunk from its extents, or return None if any is missing."""
         origin = last.origin
         parts = []
         for one in origin.before:
@@ -220,20 +218,20 @@ class Salvage:
                 return None
             if found == one.chunk_id:
                 parts.append(Extent(one.start, self._chunks[found]))
-            else:  # it begins where the file's chunk does, and has all that was before this part
+            else:  # a merged chunk starts at offset 0 and covers all earlier extents
                 parts = [Extent(0, self._chunks[found])]
         parts.append(Extent(origin.start, Chunk.from_wire(last.chunk)))
         return Chunk(ChunkId(b""), origin.whole.length, Digest(origin.whole.digest), tuple(parts))
 
 
 def _chunk_bytes(chunks: Sequence[Chunk]) -> int:
-    """For chunks that an earlier release wrote: of the longest, in whole blocks."""
+    """Infer the chunk size for headers of earlier releases: the longest, in whole blocks."""
     longest = max(chunk.length for chunk in chunks)
     return -(-longest // BLOCK_BYTES) * BLOCK_BYTES
 
 
 def _runs(chunks: dict[int, Chunk], chunk_bytes: int) -> Iterator[tuple[int, list[Chunk]]]:
-    """Chunks next to each other. A short one ends its run: nothing can follow it in a file."""
+    """Yield the runs of consecutive chunks. A short chunk always ends its run."""
     run: list[Chunk] = []
     first = 0
     for place in sorted(chunks):

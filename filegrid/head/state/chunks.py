@@ -1,4 +1,4 @@
-"""Reading which chunks there are, and which contents name them."""
+"""Read-only queries on chunks and the contents that reference them."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _ORIGIN = """SELECT id, chunk_bytes, chunk_count, replication, mtime_ms
     FROM contents JOIN nodes ON id = node WHERE contents.content_id = ?"""
 _PAGE = """SELECT chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position >= ? ORDER BY position LIMIT ?"""
-_PARTS = """SELECT position, chunk_id, length, digest FROM chunks
+_EXTENTS = """SELECT position, chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position >= ? AND position < ? ORDER BY position"""
 _CHUNK = """SELECT chunk_id, length, chunks.digest, content_id, position, replication
     FROM chunks JOIN contents USING (content_id)
@@ -58,49 +58,49 @@ _RELEASED_SUM = """SELECT count(*), total(length) FROM
     (SELECT length FROM released WHERE collected = 0 LIMIT ?)"""
 
 MAX_SUMMED = 100_000
-"""Released chunks that are counted, by an index: some ten milliseconds."""
+"""The most unreferenced chunks counted for status. The index scan takes tens of milliseconds."""
 
 
 class ChunkRecord(NamedTuple):
-    """A chunk that contents name, or that was released and not yet collected."""
+    """A chunk that is referenced, or unreferenced but not yet garbage-collected."""
 
     chunk: Chunk
     content_id: ContentId
-    """One of the contents that name it; empty when it is released."""
+    """One content that references the chunk; empty if it is unreferenced."""
     position: int
-    """Its place in the table of chunks: see parts.py."""
+    """The position in the `chunks` table; see :mod:`.extents`."""
     scheme: RedundancyScheme
-    """The strongest scheme that any of its contents wants; UNREFERENCED if it has no contents."""
+    """The strongest scheme of any referencing content; UNREFERENCED if there is none."""
     released_ms: int | None
-    """Log time at which the last content that named it was taken apart."""
+    """The log time at which the last reference to the chunk was purged."""
 
     @property
     def chunk_index(self) -> int:
-        """Of the file's chunk that it is, or is a part of."""
+        """The index in the file of this chunk, or of the chunk that this extent belongs to."""
         return decode_position(self.position)[0]
 
 
 class ChunkView:
-    """The part of :class:`.view.NamespaceView` that is about chunks."""
+    """The chunk queries of :class:`.view.NamespaceView`."""
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._readers = database
-        self._fresh: Mapping[bytes, InlineData] = {}  # what inline.py keeps in memory
+        self._fresh: Mapping[bytes, InlineData] = {}  # see inline.py
 
     @property
     def reads(self) -> sqlite3.Connection:
-        """What sees all that was applied, at this moment."""
+        """The read connection, which sees all entries applied so far."""
         return self._readers
 
     def moment(self) -> AbstractContextManager[None]:
-        """All statements inside see one state, also while another connection writes."""
+        """Return a read transaction, which sees one state while another connection writes."""
         reads = self.reads
         return nullcontext() if reads.in_transaction else snapshot.moment(reads)
 
     def manifest(self, content_id: bytes, first: int, limit: int) -> tuple[list[Chunk], bool]:
-        """A page of a manifest, from the chunk `first` on; and whether more follow.
+        """Return a page of a manifest from chunk `first` on, and whether more chunks follow.
 
-        :raises ContentCollected: where the content is unknown, or partly taken apart (R19).
+        :raises ContentCollected: if the content is unknown or partly purged (R19).
         """
         with self.moment():
             row = self.reads.execute(_COUNT, (content_id,)).fetchone()
@@ -108,41 +108,43 @@ class ChunkView:
             expected = max(0, min(limit, count - first))
             rows = self.reads.execute(_PAGE, (content_id, min(first, count), expected)).fetchall()
             chunks = [
-                Chunk(chunk_id, size, digest, () if chunk_id else self._parts(content_id, index))
+                Chunk(chunk_id, size, digest, () if chunk_id else self._extents(content_id, index))
                 for index, (chunk_id, size, digest) in enumerate(rows, first)
             ]
         if row is None or len(rows) < expected:
-            raise ContentCollected("this version of the file is gone", advice="open the file again")
+            raise ContentCollected(
+                "this version of the file no longer exists", advice="open the file again"
+            )
         return chunks, first + expected < count
 
     def data_of(self, content_id: bytes, index: int) -> bytes | None:
-        """The bytes of a chunk that is not on chunk servers yet; None where it is, or is gone."""
+        """Return a chunk's inline data, or None if it has been flushed or purged."""
         return waiting.data_of(self.reads, self._fresh, (content_id, index))
 
     def fresh(self, content_id: bytes) -> InlineData | None:
-        """Such bytes, where memory has them. The database is not asked."""
+        """Return a content's inline data if it is in memory, without querying the database."""
         return self._fresh.get(content_id)
 
-    def waiting_places(self, content_id: bytes | None = None) -> list[ChunkKey]:
-        """Where such chunks are: in one content, or in all."""
+    def unflushed_keys(self, content_id: bytes | None = None) -> list[ChunkKey]:
+        """Return the keys of the unflushed chunks of one content, or of all contents."""
         if content_id is not None:
             return waiting.places_of(self.reads, self._fresh, content_id)
         return waiting.places(self.reads, self._fresh)
 
     def waiting(self, places: Sequence[ChunkKey]) -> list[waiting.UnflushedChunk]:
-        """Those of these that are not on chunk servers yet."""
+        """Return those of the given chunks that are still unflushed."""
         with self.moment():
             return waiting.unflushed_chunks(self.reads, self._fresh, places)
 
-    def _parts(self, content_id: bytes, index: int) -> tuple[Extent, ...]:
+    def _extents(self, content_id: bytes, index: int) -> tuple[Extent, ...]:
         places = (content_id, first_extent(index), first_extent(index + 1))
         return tuple(
             Extent(decode_position(position)[1] or 0, Chunk(chunk_id, length, digest))
-            for position, chunk_id, length, digest in self.reads.execute(_PARTS, places)
+            for position, chunk_id, length, digest in self.reads.execute(_EXTENTS, places)
         )
 
     def chunk(self, chunk_id: bytes) -> ChunkRecord | None:
-        """None for what no content names and what was collected; staged chunks are not named."""
+        """Return a chunk's record, or None if it is unknown, only staged or already collected."""
         with self.moment():
             row = self.reads.execute(_CHUNK, (chunk_id,)).fetchone()
             if row is not None:
@@ -151,7 +153,7 @@ class ChunkView:
         return _released(row) if row is not None else None
 
     def records(self, chunk_ids: Sequence[bytes]) -> dict[ChunkId, ChunkRecord]:
-        """As :meth:`chunk`, of many at once; those that are None there are left out."""
+        """Return the records of many chunks, omitting unknown, staged and collected ones."""
         found: dict[ChunkId, ChunkRecord] = {}
         with self.moment():
             for start in range(0, len(chunk_ids), MAX_VARIABLES):
@@ -164,7 +166,7 @@ class ChunkView:
         return found
 
     def contents_of(self, chunk_id: bytes) -> list[tuple[ContentId, str]]:
-        """All contents that name a chunk, with their paths; empty for those in the trash."""
+        """Return the contents that reference a chunk, with their paths ("" in the trash)."""
         with self.moment():
             found = self.reads.execute(_CONTENTS_OF, (chunk_id,)).fetchall()
             names = [names_to(self.reads, node) for _, node in found]
@@ -174,11 +176,10 @@ class ChunkView:
         ]
 
     def wants_racks(self, chunk_id: bytes, known: dict[int, bool]) -> bool:
-        """Whether its replicas are to be in different racks: the folder of one file that has it, at
-        least, does not say otherwise.
+        """Return whether any file that references a chunk requires replicas in separate racks.
 
-        :param known: what folders say that were asked a moment ago; there may be hundreds of copies
-            of each file, all in the same ones.
+        :param known: a cache of the answer by folder. A file can have hundreds of copies, all in
+            the same folders.
         """
         with self.moment():
             for (folder,) in self.reads.execute(_FOLDERS_OF, (chunk_id,)):
@@ -190,42 +191,40 @@ class ChunkView:
         return False
 
     def chunks_after(self, chunk_id: bytes, limit: int) -> list[ChunkRecord]:
-        """Chunks that contents name, each once, in the order of their ids."""
+        """Return a page of distinct referenced chunks, sorted by id."""
         return [_record(row) for row in self.reads.execute(_SWEEP, (chunk_id, limit))]
 
     def chunk_ids_after(self, chunk_id: bytes, limit: int) -> list[ChunkId]:
-        """As :meth:`chunks_after`, for a fraction of the time."""
+        """Return a page of referenced chunk ids, which is much faster than their records."""
         return [row[0] for row in self.reads.execute(_IDS, (chunk_id, limit))]
 
     def released_before(self, log_time_ms: int, limit: int) -> list[Chunk]:
-        """Released and not yet collected, the longest released first."""
+        """Return chunks unreferenced before a log time and not yet collected, oldest first."""
         rows = self.reads.execute(_RELEASED_BEFORE, (log_time_ms, limit))
         return [Chunk(id=ChunkId(row[0]), length=row[1], digest=Digest(row[2])) for row in rows]
 
     def count_released(self) -> tuple[int, int]:
-        """How many chunks are released and not yet collected, and their bytes; or of the first
-        of them, where there are very many."""
+        """Return the number and size of chunks awaiting garbage collection, up to a limit."""
         count, size = self.reads.execute(_RELEASED_SUM, (MAX_SUMMED,)).fetchone()
         return count, int(size)
 
-    # Where they belong
+    # Paths and origins
 
     def path_of(self, content_id: bytes) -> str:
-        """Where the file with this content is now; empty when it is in the trash or gone."""
+        """Return the current path of a content's file, or "" if it is trashed or purged."""
         with self.moment():
             row = self.reads.execute(_COUNT, (content_id,)).fetchone()
             return self._path_to(row[1]) if row else ""
 
     def _path_to(self, node: int) -> str:
-        """Where it is; for a backup that the grid keeps what its chunks say, where no path leads,
-        and nothing for what is in the trash."""
+        """Return a node's path, the backup label for a stored backup, or "" if it is trashed."""
         names = names_to(self.reads, node)
         if names is not None:
             return join_path(names)
         return STORED_AS if stored_backups.is_backup(self.reads, node) else ""
 
     def origin(self, record: ChunkRecord) -> ChunkOrigin:
-        """What a replica of the chunk says of itself on disk."""
+        """Return the origin metadata that is stored with each replica of a chunk."""
         index, start = decode_position(record.position)
         origin = ChunkOrigin(content_id=record.content_id, index=index)
         with self.moment():
@@ -234,17 +233,17 @@ class ChunkView:
                 return origin
             origin.path = origin_path(self._path_to(row[0]))
             if start is not None:
-                self._say_part(origin, start)
+                self._describe_extent(origin, start)
         _, origin.chunk_bytes, origin.chunk_count, origin.replication, origin.written_ms = row
         return origin
 
-    def _say_part(self, origin: ChunkOrigin, start: int) -> None:
+    def _describe_extent(self, origin: ChunkOrigin, start: int) -> None:
         page = self.reads.execute(_PAGE, (origin.content_id, origin.index, 1)).fetchone()
         if page is not None:
             _, length, digest = page
             origin.start = start
             origin.whole.MergeFrom(wire.ChunkRef(length=length, digest=digest))
-            for part in self._parts(origin.content_id, origin.index):
+            for part in self._extents(origin.content_id, origin.index):
                 if part.start < start:
                     origin.before.add(start=part.start, chunk_id=part.chunk.id)
 

@@ -1,4 +1,4 @@
-"""Contents of files: which chunks they are made of, and which chunks nobody names any more."""
+"""File contents: their chunk manifests, and the chunks that have become unreferenced."""
 
 from __future__ import annotations
 
@@ -62,14 +62,16 @@ _INHERIT = """INSERT INTO chunks SELECT ?, position, chunk_id, length, digest FR
     WHERE content_id = ? AND position >= ? AND position < ?"""
 _KEEP_WHOLE = """INSERT INTO chunks SELECT ?, ?, chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position = ? AND chunk_id <> x''"""
-_WITH_PART = """SELECT content_id FROM chunks WHERE chunk_id = ? AND position >= ? AND position < ?
+_WITH_EXTENT = """SELECT content_id FROM chunks WHERE chunk_id = ? AND position >= ? AND position < ?
     ORDER BY content_id"""
-_PARTS = """SELECT position, chunk_id, length, digest FROM chunks
+_EXTENTS = """SELECT position, chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position >= ? AND position < ? ORDER BY position"""
-_MAKE_WHOLE = """UPDATE chunks SET chunk_id = ?
+_SET_MERGED = """UPDATE chunks SET chunk_id = ?
     WHERE content_id = ? AND position = ? AND chunk_id = x'' AND length = ? AND digest = ?"""
 _LENGTH = "SELECT length FROM chunks WHERE content_id = ? AND position = ?"
-_COUNT_PARTS = "SELECT count(*) FROM chunks WHERE content_id = ? AND position >= ? AND position < ?"
+_COUNT_EXTENTS = (
+    "SELECT count(*) FROM chunks WHERE content_id = ? AND position >= ? AND position < ?"
+)
 _DROP_PLACES = "DELETE FROM chunks WHERE content_id = ? AND position >= ? AND position < ?"
 _ADD_STAGED = "INSERT OR IGNORE INTO staged VALUES (?)"
 _DROP_STAGED = "DELETE FROM staged WHERE content_id = ?"
@@ -86,11 +88,11 @@ _FORGET_COLLECTED = """DELETE FROM released
 
 
 class Contents:
-    """Changes of the contents. What looks raises InvalidRequest; what changes cannot fail.
+    """The state machine's contents. Checks raise InvalidRequest; updates cannot fail.
 
-    Published contents and their chunks are in the tables only after :meth:`write`.
+    Published contents and their chunks reach the tables only after :meth:`write`.
 
-    :param first_open: the least id that a session may still publish: uploads below have ended.
+    :param first_open: returns the lowest id that a session can still publish.
     """
 
     def __init__(
@@ -102,15 +104,15 @@ class Contents:
         self._database = database
         self._registers = registers
         self._first_open = first_open
-        self._unused: set[bytes] = set()  # ids of contents and chunks that nothing has
+        self._unused: set[bytes] = set()  # content and chunk ids known to be unused
         self._new_contents: list[Row] = []
         self._new_chunks: list[Row] = []
         self.inline = InlineStore(database, registers)
 
-    # Looking
+    # Checks and queries
 
     def fetch(self, publishes: Sequence[wire.Publish]) -> None:
-        """See at once which ids of these are unused."""
+        """Find out in one batch which ids in these commands are unused."""
         contents = {one.content_id for one in publishes}
         chunks = {ref.id for one in publishes for ref in one.chunks}
         new_contents = {row[0] for row in self._new_contents}
@@ -120,22 +122,24 @@ class Contents:
             (chunks, new_chunks, _USED_CHUNKS),
         ):
             keys = [(one,) for one in ids]
-            used = {row[0] for say in statements for row in read_rows(self._database, say, keys)}
+            used = {row[0] for sql in statements for row in read_rows(self._database, sql, keys)}
             self._unused |= ids - used - new
 
     def check_id(self, content_id: bytes, session: SessionId) -> None:
         if len(content_id) != CHUNK_ID_BYTES or session_of(content_id) != session:
-            raise InvalidRequest("a content id of another session", content_id.hex())
+            raise InvalidRequest(
+                "the content id is malformed or belongs to another session", content_id.hex()
+            )
         if content_id < self._first_open(session):
-            raise InvalidRequest("its client said that this upload has ended", content_id.hex())
+            raise InvalidRequest("the client has already ended this upload", content_id.hex())
         if content_id in self._unused:
             return
         self.write()
         if self._database.execute(_IS_CONTENT, (content_id,)).fetchone():
-            raise InvalidRequest("this content was published before", content_id.hex())
+            raise InvalidRequest("this content has already been published", content_id.hex())
 
     def new_chunks(self, refs: Iterable[wire.ChunkRef], session: SessionId) -> list[Chunk]:
-        """The chunks, of which nobody has heard before and which `session` made (R14)."""
+        """Return the chunks after checking that they are new and belong to `session` (R14)."""
         chunks = [Chunk.from_wire(ref) for ref in refs]
         if not chunks:
             return chunks
@@ -143,35 +147,39 @@ class Contents:
         first_open = self._first_open(session)
         for chunk in chunks:
             if session_of(chunk.id) != session:
-                raise InvalidRequest("a chunk of another session", chunk.id.hex())
+                raise InvalidRequest("the chunk belongs to another session", chunk.id.hex())
             if chunk.id < first_open:
-                raise InvalidRequest("a chunk of an upload that has ended", chunk.id.hex())
+                raise InvalidRequest(
+                    "the chunk belongs to an upload that has ended", chunk.id.hex()
+                )
             if not 0 < chunk.length <= MAX_CHUNK_BYTES:
-                raise InvalidRequest("a chunk of an impossible length", chunk.id.hex())
+                raise InvalidRequest("the chunk's length is out of range", chunk.id.hex())
             if chunk.id in used:
-                raise InvalidRequest("this chunk was used before", chunk.id.hex())
+                raise InvalidRequest("this chunk id has already been used", chunk.id.hex())
         if len({chunk.id for chunk in chunks}) < len(chunks):
-            raise InvalidRequest("a chunk that is named twice")
+            raise InvalidRequest("the request lists the same chunk twice")
         return chunks
 
     def _used(self, chunk_ids: Sequence[bytes]) -> set[bytes]:
-        """Those that contents name, or did."""
+        """Return those of the chunk ids that are, or once were, referenced."""
         if not chunk_ids:
             return set()
         self.write()
         keys = [(one,) for one in chunk_ids]
-        return {row[0] for say in _USED_CHUNKS for row in read_rows(self._database, say, keys)}
+        return {row[0] for sql in _USED_CHUNKS for row in read_rows(self._database, sql, keys)}
 
     def check_free(self, content_id: bytes, first: int, count: int) -> None:
-        """No chunk was staged in these places yet."""
+        """Check that no chunks have been staged at these positions."""
         if first > MAX_INTEGER - count:
-            raise InvalidRequest("chunks too far out", content_id.hex())
+            raise InvalidRequest("the chunk index is out of range", content_id.hex())
         places = (content_id, first, first + count)
         if self._database.execute(_IS_STAGED_AT, places).fetchone():
-            raise InvalidRequest("these chunks were staged before", content_id.hex())
+            raise InvalidRequest(
+                "chunks have already been staged at these positions", content_id.hex()
+            )
 
     def check_staged(self, content_id: bytes, first: int, end: int) -> None:
-        """Chunks were staged in just the places from `first` to before `end`."""
+        """Check that the staged chunks occupy exactly the positions `first` to `end` - 1."""
         if first == end and content_id in self._unused:
             return
         count, low, high = self._database.execute(_STAGED_RANGE, (content_id,)).fetchone()
@@ -181,16 +189,19 @@ class Contents:
     def check_whole(
         self, publish: wire.Publish, replication: int, base: bytes, chunks: Sequence[Chunk]
     ) -> int:
-        """The manifest is consistent in itself; returns how many chunks it has.
+        """Check that a manifest is consistent, and return its number of chunks.
 
-        :param base: the content whose first `publish.inherited_chunks` are kept.
-        :param chunks: as of :meth:`publish`.
+        :param base: the content whose first `publish.inherited_chunks` chunks are inherited.
+        :param chunks: the new chunks, followed by the added extent if there is one.
         """
         size, chunk_bytes = publish.size, publish.chunk_bytes
         if not 1 <= replication <= MAX_REPLICATION:
-            raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", publish.path)
+            raise InvalidRequest(f"replication must be 1 to {MAX_REPLICATION}", publish.path)
         if not 0 < chunk_bytes <= MAX_CHUNK_BYTES or chunk_bytes % BLOCK_BYTES:
-            raise InvalidRequest(f"chunk_bytes is a multiple of {BLOCK_BYTES}", publish.path)
+            raise InvalidRequest(
+                f"chunk_bytes must be a multiple of {BLOCK_BYTES}, and at most {MAX_CHUNK_BYTES}",
+                publish.path,
+            )
         if publish.data_digest:
             check_inline(publish, replication)
             return 1
@@ -203,9 +214,9 @@ class Contents:
         if len(shapes) != count or (
             count and lengths != [chunk_bytes] * (count - 1) + [size - (count - 1) * chunk_bytes]
         ):
-            raise InvalidRequest("the chunks do not add up to the size", publish.path)
+            raise InvalidRequest("the chunk lengths do not add up to the file size", publish.path)
         if digest_over([digest for _, digest in shapes]) != publish.digest:
-            raise InvalidRequest("the digest is not that of the chunks", publish.path)
+            raise InvalidRequest("the file's digest does not match its chunks", publish.path)
         return count
 
     def _shapes(
@@ -229,38 +240,43 @@ class Contents:
         yield from ((chunk.length, chunk.digest) for chunk in chunks)
 
     def check_kept(self, publish: wire.Publish, base: bytes) -> None:
-        """What an append keeps of a chunk of the base version is there, and can be followed."""
+        """Check that the chunk prefix kept by an append exists and can take another extent."""
         index, kept = publish.inherited_chunks, publish.kept_bytes
         self.write()
         row = self._database.execute(_LENGTH, (base, index)).fetchone()
         if row is None or kept > row[0] or kept % BLOCK_BYTES or index >= MAX_CHUNKS_WITH_EXTENTS:
-            raise InvalidRequest("the base version has no such part of a chunk", publish.path)
+            raise InvalidRequest(
+                "the base version does not have the chunk prefix that the append keeps",
+                publish.path,
+            )
         if len(publish.whole_digest) != DIGEST_BYTES:
-            raise InvalidRequest("a malformed digest", publish.path)
-        parts = (base, first_extent(index), extent_position(index, kept))
-        if self._database.execute(_COUNT_PARTS, parts).fetchone()[0] >= MAX_EXTENTS:
-            raise InvalidRequest(f"a chunk has at most {MAX_EXTENTS} parts", publish.path)
+            raise InvalidRequest("the digest of the extended chunk is malformed", publish.path)
+        extents = (base, first_extent(index), extent_position(index, kept))
+        if self._database.execute(_COUNT_EXTENTS, extents).fetchone()[0] >= MAX_EXTENTS:
+            raise InvalidRequest(f"a chunk can have at most {MAX_EXTENTS} extents", publish.path)
 
     def check_changed(self, publish: wire.Publish) -> None:
-        """What is changed is among what is inherited, and each chunk once."""
+        """Check that the replaced chunks are inherited ones, listed in order and only once."""
         if not publish.changed:
             return
         places = [one.index for one in publish.changed]
         if places != sorted(set(places)) or places[-1] >= publish.inherited_chunks:
-            raise InvalidRequest("only inherited chunks can be changed, each once", publish.path)
+            raise InvalidRequest(
+                "only inherited chunks can be replaced, in order and once each", publish.path
+            )
 
     def asked(self, content_id: bytes | None) -> bool:
-        """Whether the writer of a content asked for its replication."""
+        """Return whether a content's writer set its replication explicitly."""
         self.write()
         row = self._database.execute(_ASKED, (content_id,)).fetchone()
         return bool(row and row[0])
 
     def replications(self, content_ids: Iterable[bytes]) -> dict[bytes, int]:
-        """Of published ones."""
+        """Return the replication of each of these contents that is published."""
         self.write()
         return dict(read_rows(self._database, _REPLICATIONS, [(one,) for one in content_ids]))
 
-    # Changing
+    # Updates
 
     def stage(self, content_id: bytes, first: int, chunks: Sequence[Chunk]) -> None:
         self._unused.discard(content_id)
@@ -277,12 +293,12 @@ class Contents:
         chunks: Sequence[Chunk],
         changed: Sequence[Chunk] = (),
     ) -> list[ChunkId]:
-        """Returns the chunks that came into the namespace, those that were staged with them.
+        """Publish a content, and return the ids of its newly referenced chunks, staged ones too.
 
-        :param node: the file that it is the content of.
-        :param asked: whether the writer asked for the replication.
-        :param chunks: those of `publish`; behind them the part that it adds, where it does.
-        :param changed: those that are there instead of inherited ones.
+        :param node: the file that the content belongs to.
+        :param asked: whether the writer set the replication explicitly.
+        :param chunks: the new chunks, followed by the added extent if there is one.
+        :param changed: the chunks that replace inherited ones.
         """
         content_id, first = publish.content_id, publish.first_index
         new = self._continue(publish, base, changed) if first else []
@@ -290,7 +306,7 @@ class Contents:
             self._new_chunks.append((content_id, 0, b"", node.size, digest))
             self.inline.add(content_id, InlineData(publish.data, digest, node.version))
         elif first and publish.kept_bytes:
-            self._add_part(publish, base, chunks[-1])
+            self._add_extent(publish, base, chunks[-1])
             self._add_chunks(content_id, first, chunks[:-1])
         else:
             self._add_chunks(content_id, first, chunks)
@@ -314,8 +330,7 @@ class Contents:
     def _continue(
         self, publish: wire.Publish, base: bytes, changed: Sequence[Chunk]
     ) -> list[ChunkId]:
-        """What comes before the chunks that the publication itself names: inherited ones, and
-        staged ones. Parameters and result are as of :meth:`publish`."""
+        """Add a content's inherited, replaced and staged chunks; return the new chunk ids."""
         content_id = publish.content_id
         new: list[ChunkId] = []
         if publish.first_index > first_new(publish):
@@ -338,13 +353,13 @@ class Contents:
             new.append(chunk.id)
         return new
 
-    def _add_part(self, publish: wire.Publish, base: bytes, added: Chunk) -> None:
-        """A chunk that begins as one of the base version does, and goes on with another part."""
+    def _add_extent(self, publish: wire.Publish, base: bytes, added: Chunk) -> None:
+        """Add a chunk that consists of a prefix of the base version's chunk and a new extent."""
         content_id, index, kept = publish.content_id, publish.inherited_chunks, publish.kept_bytes
         self.write()
         self._database.execute(
             _KEEP_WHOLE, (content_id, extent_position(index, 0), base, index)
-        )  # or else the parts that it is made of itself:
+        )  # if the base chunk consists of extents, inherit those instead
         places = (first_extent(index), extent_position(index, kept))
         self._database.execute(_INHERIT, (content_id, base, *places))
         self._unused.discard(added.id)
@@ -355,18 +370,18 @@ class Contents:
         )
 
     def resize(self, content_id: bytes, replication: int) -> bool:
-        """Give a content this replication, unless its writer asked for one; whether it changed."""
+        """Set a content's replication unless its writer chose it; return whether it changed."""
         self.write()
         return self._database.execute(_RESIZE, (replication, content_id)).rowcount > 0
 
     def take_apart(
         self, content_id: bytes, limit: int, released: list[ChunkId], less_wanted: list[ChunkId]
     ) -> int:
-        """Drop up to `limit` chunks, first the first, and after the last the content itself.
+        """Purge up to `limit` chunks in order, and after the last one the content itself.
 
-        :param released: where the chunks that no content names any more are added.
-        :param less_wanted: likewise, those that others name which want fewer replicas.
-        :returns: how many chunks were dropped; fewer than `limit` only where the content is gone.
+        :param released: receives the chunks that become unreferenced.
+        :param less_wanted: receives the chunks whose remaining references need fewer replicas.
+        :returns: the number of chunks purged, which is below `limit` only if the content is gone.
         """
         rows = self._database.execute(_FIRST_CHUNKS, (content_id, limit)).fetchall()
         replication = self.replications([content_id]).get(content_id, 0)
@@ -377,37 +392,37 @@ class Contents:
             self._database.execute(_DROP_CONTENT, (content_id,))
         return len(rows)
 
-    def make_whole(self, part: bytes, index: int, chunk: Chunk, released: list[ChunkId]) -> int:
-        """Put a new chunk in the place of the parts that chunk `index` is made of.
+    def make_whole(self, extent: bytes, index: int, chunk: Chunk, released: list[ChunkId]) -> int:
+        """Replace the extents of chunk `index` with one merged chunk.
 
-        :param part: the last of them: every content that has it there is changed.
-        :param released: as of :meth:`take_apart`.
-        :returns: how many were changed.
+        :param part: the id of the last extent. Every content that has it in that chunk is updated.
+        :param released: receives the extents that become unreferenced.
+        :returns: the number of contents updated.
         """
         places = first_extent(index), first_extent(index + 1)
         count = 0
-        for (content_id,) in self._database.execute(_WITH_PART, (part, *places)).fetchall():
+        for (content_id,) in self._database.execute(_WITH_EXTENT, (extent, *places)).fetchall():
             same = (content_id, index, chunk.length, chunk.digest)
-            if self._database.execute(_MAKE_WHOLE, (chunk.id, *same)).rowcount:
-                parts = self._database.execute(_PARTS, (content_id, *places)).fetchall()
-                self._drop(content_id, parts, released)
+            if self._database.execute(_SET_MERGED, (chunk.id, *same)).rowcount:
+                extents = self._database.execute(_EXTENTS, (content_id, *places)).fetchall()
+                self._drop(content_id, extents, released)
                 count += 1
         self._registers.now.chunks += bool(count)
         return count
 
     def settle(self, stored: Mapping[tuple[bytes, int], Chunk]) -> list[tuple[bytes, int]]:
-        """Chunks whose bytes were with their names are on chunk servers now; those that still were.
+        """Record flushed chunks, and return the keys of those that were still inline.
 
-        :param stored: by content and index.
+        :param stored: the flushed chunks, by content id and index.
         """
-        settled = self.inline.settle(stored)
-        self._registers.now.chunks += len(settled)
-        return settled
+        flushed = self.inline.settle(stored)
+        self._registers.now.chunks += len(flushed)
+        return flushed
 
     def _drop(
         self, content_id: bytes, rows: Sequence[Row], released: list[ChunkId]
     ) -> list[tuple[ChunkId, int]]:
-        """Returns those that others name, with the replicas that one of them wants."""
+        """Delete chunk rows; return the chunks still referenced, with one referrer's replicas."""
         named = []
         for position, chunk_id, length, digest in rows:
             self._database.execute(_DROP_CHUNK, (content_id, position))
@@ -423,13 +438,12 @@ class Contents:
         return named
 
     def forget_released(self, chunk_id: bytes, *, may_be_named: bool) -> int:
-        """While its session could name the chunk again it is only marked (R14)."""
+        """Forget a collected chunk, keeping a tombstone while its session could reuse it (R14)."""
         statement = _COLLECTED if may_be_named else _FORGET
         return self._database.execute(statement, (chunk_id,)).rowcount
 
     def end_uploads(self, session: int, below: int = 2**64 - 1) -> None:
-        """Drop what the session had staged under lower numbers, and what was remembered only
-        because it might have named it again."""
+        """Delete a session's staged chunks and tombstones with numbers lower than `below`."""
         self.write()
         ended = unique_id(SessionId(session), 0), unique_id(SessionId(session), below)
         for (content_id,) in self._database.execute(_STAGED_BELOW, ended).fetchall():
@@ -441,25 +455,25 @@ class Contents:
         for position, chunk in enumerate(chunks, first):
             self._unused.discard(chunk.id)
             self._new_chunks.append((content_id, position, *chunk[:3]))
-            for start, part in chunk.parts:
-                self._new_chunks.append((content_id, extent_position(position, start), *part[:3]))
+            for start, extent in chunk.extents:
+                self._new_chunks.append((content_id, extent_position(position, start), *extent[:3]))
 
     # Transactions
 
     def write(self) -> None:
-        """Bring the tables up to all changes so far."""
+        """Write the buffered contents and chunks."""
         contents, self._new_contents = self._new_contents, []
         chunks, self._new_chunks = self._new_chunks, []
         write_rows(self._database, _ADD_CONTENT, contents)
         write_rows(self._database, _ADD_CHUNK, chunks)
 
     def end(self) -> None:
-        """The transaction ends: all is in the tables."""
+        """Write the buffers at the end of a transaction."""
         self.write()
         self._unused.clear()
 
     def forget(self) -> None:
-        """After a rollback: drop what was noted."""
+        """Discard the buffers after a rollback."""
         self._unused.clear()
         self._new_contents.clear()
         self._new_chunks.clear()

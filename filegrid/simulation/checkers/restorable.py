@@ -85,5 +85,5 @@ class Restorable(Checker):
 
 def _known(state: Namespace) -> _Known:
     """Names, their chunks, and what no chunk server has yet."""
-    waiting = [(place, state.data_of(*place)) for place in sorted(state.waiting_places())]
+    waiting = [(place, state.data_of(*place)) for place in sorted(state.unflushed_keys())]
     return [*(state.reads.execute(one).fetchall() for one in (_NAMES, _CHUNKS)), waiting]

@@ -6,8 +6,8 @@ import sqlite3
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.head.recovery.rebuild import Rebuilt, begin_anew, rebuild
-from filegrid.head.recovery.salvage import Salvage, Version
+from filegrid.head.recovery.rebuild import RebuildResult, initialize_empty_state, rebuild
+from filegrid.head.recovery.salvage import Salvage, SalvagedVersion
 from filegrid.head.state.namespace import Namespace
 from filegrid.levels import Level
 from filegrid.model import BLOCK_BYTES, ContentId, SessionId, digest_over, unique_id
@@ -61,7 +61,7 @@ def salvaged(*headers: ChunkHeader) -> Salvage:
     return salvage
 
 
-def versions(*headers: ChunkHeader) -> list[Version]:
+def versions(*headers: ChunkHeader) -> list[SalvagedVersion]:
     return list(salvaged(*headers).versions())
 
 
@@ -252,7 +252,7 @@ class Rebuilding(SynchronousTestCase):
         )
         self.apply(publish=publish, once=once)
 
-    def rebuild(self, *headers: ChunkHeader) -> Rebuilt:
+    def rebuild(self, *headers: ChunkHeader) -> RebuildResult:
         return rebuild(self.database, salvaged(*headers), replication=3)
 
     def listed(self, path: str = "/") -> dict[str, int]:
@@ -273,7 +273,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_from_nothing(self) -> None:
         """Whole files get their paths, with the folders above; the rest goes to /lost+found."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, path="/a/b/f", count=2),
             header(1, 1, path="/a/b/f", length=7),
@@ -297,7 +297,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_attributes(self) -> None:
         """They are as its writer gave them, also after appends; what no head would take is left."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         first, other = header(1, 0, number=3), header(5, 0, path="/g", count=1)
         first.origin.attributes.mode = 0o600
         first.origin.attributes.modified_ns = 7
@@ -311,7 +311,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_in_parts(self) -> None:
         """A file whose last chunk is made of parts comes back with them."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         parts = Parts()
         parts.setUp()
         rebuilt = self.rebuild(header(1, 0), parts.old, parts.one, parts.two)
@@ -326,7 +326,7 @@ class Rebuilding(SynchronousTestCase):
     def test_made_whole_since_the_backup(self) -> None:
         """Parts that the backup names, and that are gone as they were put together later, are found
         in the chunk that was made of them."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         parts = Parts()
         parts.setUp()
         self.rebuild(header(1, 0), parts.old, parts.one)
@@ -343,7 +343,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_newest_gets_the_path(self) -> None:
         """Of two versions the newer has the path; the older is kept."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=1, length=1, written_ms=20),
             header(2, 0, count=1, length=2, written_ms=10),
@@ -355,7 +355,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_in_the_way(self) -> None:
         """A file whose folder is a file, or whose name a folder has, is kept in /lost+found."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=1, path="/lost+found"),
             header(2, 0, count=1, path="/a"),
@@ -412,7 +412,7 @@ class Rebuilding(SynchronousTestCase):
 
     def test_appended_and_incomplete(self) -> None:
         """Versions that share chunks are each there, and each chunk counts once."""
-        begin_anew(self.database, "g")
+        initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=2, written_ms=1),
             header(1, 1, length=5, count=2, written_ms=1),

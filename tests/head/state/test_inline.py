@@ -115,16 +115,16 @@ class Inline(unittest.SynchronousTestCase):
             with closing(writer), closing(reader):
                 names = Namespace(writer, reader)
                 names.apply(self.driver.log[:before])
-                (old,) = names.waiting(names.waiting_places())
+                (old,) = names.waiting(names.unflushed_keys())
                 finish, seen = names._finish, [old]
 
                 def look() -> None:
-                    seen.extend(names.waiting(names.waiting_places()))
+                    seen.extend(names.waiting(names.unflushed_keys()))
                     finish()
 
                 self.patch(names, "_finish", look)
                 names.apply(self.driver.log[before:])
-                seen += names.waiting(names.waiting_places())
+                seen += names.waiting(names.unflushed_keys())
         self.assertEqual([one.data for one in seen], [b"old", b"new"])
 
     def test_other_replication(self) -> None:
@@ -171,7 +171,7 @@ class Inline(unittest.SynchronousTestCase):
             self.driver.rename(name, f"/d{deep}{name}")
         self.driver.rename("/d", f"{deep}/d")
         names = self.driver.namespace
-        (waiting,) = names.waiting(names.waiting_places())
+        (waiting,) = names.waiting(names.unflushed_keys())
         record = self.driver.namespace.chunk(stored.id)
         assert record is not None
         told = self.driver.namespace.origin(record).path, waiting.origin.path

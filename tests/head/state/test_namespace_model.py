@@ -338,7 +338,7 @@ def busy_log() -> list[journal.Entry]:
     grid.copy("/s", target="/v")
     grid.remove("/t")
     settle = journal.Settle(replication=2)
-    for waiting in grid.namespace.waiting(sorted(grid.namespace.waiting_places())):
+    for waiting in grid.namespace.waiting(sorted(grid.namespace.unflushed_keys())):
         stored = Chunk(grid.new_chunk().id, len(waiting.data), Digest(waiting.digest)).to_wire()
         settle.settled.add(content_id=waiting.place[0], chunk=stored)
     grid.remove("/u", now=True)
