@@ -4,7 +4,7 @@ BIN := $(VENV)/bin
 # Twice as many as processors: some tests wait for real nodes most of the time.
 JOBS ?= 4
 
-.PHONY: demo test simulate check lint types protos reference dist wheelhouse clean
+.PHONY: demo test simulate check lint types protos reference docs dist wheelhouse clean
 
 $(VENV)/.installed: pyproject.toml setup.py
 	$(PYTHON) -m venv $(VENV) || { rm -rf $(VENV); $(PYTHON) -m pip install --user virtualenv && $(PYTHON) -m virtualenv $(VENV); }
@@ -38,6 +38,10 @@ protos: $(VENV)/.installed
 reference: $(VENV)/.installed
 	FILEGRID_WRITE_REFERENCE=1 $(BIN)/trial tests.cli.test_reference
 
+docs: $(VENV)/.installed
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --editable '.[docs]' --config-settings editable_mode=compat
+	$(BIN)/mkdocs build --strict
+
 dist: $(VENV)/.installed
 	$(BIN)/python -m pip install --quiet --disable-pip-version-check 'pyinstaller>=6.10'
 	$(BIN)/python deploy/one_file/build.py
@@ -47,4 +51,4 @@ wheelhouse: $(VENV)/.installed
 	$(BIN)/python -m pip wheel --quiet --disable-pip-version-check --wheel-dir dist/wheelhouse '.[mount,fsspec]'
 
 clean:
-	rm -rf $(VENV) build dist *.egg-info _trial_temp* .mypy_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) build dist site *.egg-info _trial_temp* .mypy_cache .ruff_cache .hypothesis
