@@ -49,8 +49,8 @@ class LeaderHandlers:
             namespace,
             fleet,
             wholes=workers.merger,
-            settling=workers.flusher,
-            hot=workers.inline_cache,
+            flusher=workers.flusher,
+            inline_cache=workers.inline_cache,
             tickets=workers.tickets,
             level=lambda: head.log.level,
         )
@@ -63,7 +63,7 @@ class LeaderHandlers:
             propose=term.ledger.propose_many,
             status=report.make,
             manifests=manifests,
-            settling=workers.flusher,
+            flusher=workers.flusher,
             level=lambda: head.log.level,
         )
         placing = AllocationHandlers(

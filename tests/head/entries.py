@@ -142,7 +142,7 @@ class Driver:
         return [node.path for node in listing.nodes]
 
     def dump(self) -> list[str]:
-        self.namespace.complete()
+        self.namespace.persist_inline()
         return list(self.database.iterdump())
 
 

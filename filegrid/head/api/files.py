@@ -67,7 +67,7 @@ class FileHandlers:
         propose: Callable[[Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]],
         status: Callable[[], head_pb2.Status],
         manifests: Manifests,
-        settling: InlineFlusher,
+        flusher: InlineFlusher,
         level: Callable[[], int],
     ) -> None:
         self._runtime = runtime
@@ -79,7 +79,7 @@ class FileHandlers:
         self._propose = propose
         self._status = status
         self._manifests = manifests
-        self._settling = settling
+        self._flusher = flusher
         self._level = level
 
     # Changes. Each is a log command, answered once it is committed and applied.
@@ -122,7 +122,7 @@ class FileHandlers:
             min_replicas=self._settings.min_replicas,
             heads=self._roster.heads,
             log_level=self._level(),
-            inline_bytes=self._settling.inline_bytes,
+            inline_bytes=self._flusher.inline_bytes,
         )
 
     @answers(CLIENTS, head_pb2.KeepSession)
@@ -133,7 +133,7 @@ class FileHandlers:
         return frame_pb2.Done(
             heads=self._roster.heads,
             log_level=self._level(),
-            inline_bytes=self._settling.inline_bytes,
+            inline_bytes=self._flusher.inline_bytes,
         )
 
     @answers(CLIENTS, head_pb2.ChangeMany)
@@ -211,7 +211,7 @@ class FileHandlers:
         field.SetInParent()
         if isinstance(field, values_pb2.Publish):
             self._admit(field, once, among_many)
-        elif isinstance(field, values_pb2.CopyFile) and self._settling.is_full:
+        elif isinstance(field, values_pb2.CopyFile) and self._flusher.is_full:
             self._admit_copy(field, template.asked_by, once)
         if isinstance(field, _WITH_ATTRIBUTES) and self._level() < Level.ATTRIBUTES:
             field.ClearField("attributes")  # the client can see this in the response
@@ -236,7 +236,7 @@ class FileHandlers:
         if digest != publish.digest:
             raise InvalidRequest("the inline data does not match its digest", publish.path)
         try:
-            publish.most_replicas = self._settling.admit(len(data))
+            publish.most_replicas = self._flusher.admit(len(data))
         except Busy:
             if once is None or not self._view.is_answered(once):
                 raise
@@ -253,7 +253,7 @@ class FileHandlers:
             node = self._view.seen_by(asker).opened(copy.sources[-1].path)
         except GridError:
             return  # applying the command will report the error
-        self._settling.flush_before_copy(node.content_id)
+        self._flusher.flush_before_copy(node.content_id)
 
     # Reads, limited to what the caller is authorized to see.
 

@@ -49,8 +49,8 @@ class Manifests:
         fleet: Fleet,
         *,
         wholes: ExtentMerger,
-        settling: InlineFlusher,
-        hot: InlineCache,
+        flusher: InlineFlusher,
+        inline_cache: InlineCache,
         tickets: TicketIssuer,
         level: Callable[[], int],
     ) -> None:
@@ -59,8 +59,8 @@ class Manifests:
         self._locations = fleet.locations
         self._redundancy = fleet.redundancy
         self._wholes = wholes
-        self._settling = settling
-        self._hot = hot
+        self._flusher = flusher
+        self._inline_cache = inline_cache
         self._tickets = tickets
         self._level = level
 
@@ -108,7 +108,7 @@ class Manifests:
         """
         if node is None and request.takes_data:
             node = seen.opened(request.path)
-        if node is None or not self._hot.fill(opened.page, node.content_id):
+        if node is None or not self._inline_cache.fill(opened.page, node.content_id):
             with self._view.moment():  # or its chunks might be gone before they are looked up
                 node = seen.opened(request.path)
                 if node.kind != NODE_KIND_FOLDER:
@@ -129,7 +129,7 @@ class Manifests:
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
         lacks = self._fill(seen, caller, page, request, content_id, first_index, limit)
         if lacks == "chunks":
-            self._settling.need(content_id)
+            self._flusher.prioritize(content_id)
             raise Busy("it is on its way to chunk servers", retry_after_seconds=SETTLED_SECONDS)
         if lacks == "wholes":
             self._wholes.need(content_id)
@@ -159,7 +159,7 @@ class Manifests:
     ) -> str:
         """What is lacking before it can be said to who asks; empty where it is said."""
         is_opened = request.takes_data and not isinstance(request, wire.Manifest)
-        if is_opened and self._hot.fill(page, content_id):
+        if is_opened and self._inline_cache.fill(page, content_id):
             return ""
         ticket = self._tickets.maker(caller)
         with self._view.moment():
@@ -169,13 +169,13 @@ class Manifests:
                 for index, chunk in enumerate(chunks, first_index)
                 if chunk.layout is ChunkLayout.INLINE
             }
-        was_settled = None in contents.values()  # while we looked, by the thread that applies
-        if was_settled or (contents and not request.takes_data):
+        was_flushed = None in contents.values()  # while we looked, by the thread that applies
+        if was_flushed or (contents and not request.takes_data):
             return "chunks"
         if not request.knows_parts and any(chunk.layout is ChunkLayout.EXTENTS for chunk in chunks):
             return "wholes"
         if is_opened and len(chunks) == 1 and chunks[0].layout is ChunkLayout.STORED and not more:
-            self._hot.missed(content_id, chunks[0])
+            self._inline_cache.missed(content_id, chunks[0])
         for index, chunk in enumerate(chunks, first_index):
             placed = page.chunks.add(chunk=chunk.to_wire(), data=contents.get(index))
             if chunk.layout is ChunkLayout.STORED:

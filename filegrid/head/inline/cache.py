@@ -73,8 +73,8 @@ class InlineCache(Worker):
             content_id = publish.content_id or entry.command.copy_file.content_id
             self._entries.pop(content_id)  # a client can reuse the id of a purged content
             if digest := publish.data_digest:
-                fresh = self._namespace.fresh(content_id)  # avoid a second copy
-                data = fresh.data if fresh and fresh.digest == digest else publish.data
+                inline = self._namespace.inline_in_memory(content_id)  # avoid a second copy
+                data = inline.data if inline and inline.digest == digest else publish.data
                 self._add(content_id, data, digest)
 
     def fill(self, page: ManifestPage, content_id: bytes) -> bool:

@@ -154,7 +154,7 @@ class InlineFlusher(Worker):
         :raises Busy: if the file is still unflushed.
         """
         if self._namespace.unflushed_keys(content_id):
-            self.need(content_id)
+            self.prioritize(content_id)
             raise Busy(
                 "the file's inline data is still being flushed to chunk servers",
                 retry_after_seconds=COPY_RETRY_SECONDS,
@@ -198,7 +198,7 @@ class InlineFlusher(Worker):
         if is_due and self._since <= now and now >= self._retry_at:
             self._begin()
 
-    def need(self, content_id: bytes) -> None:
+    def prioritize(self, content_id: bytes) -> None:
         """Flush a content with priority, because a client is waiting for it."""
         if len(self._priority) < MAX_FLUSHED_FILES:
             self._priority[content_id] = None
@@ -238,15 +238,15 @@ class InlineFlusher(Worker):
 
         Data that arrives meanwhile waits for the next flush.
         """
-        places = self._namespace.unflushed_keys()
-        while places or self._priority:
+        keys = self._namespace.unflushed_keys()
+        while keys or self._priority:
             if self._priority:
                 content_id = next(iter(self._priority))
                 del self._priority[content_id]
                 page = self._namespace.unflushed_keys(content_id)
             else:
-                page, places = places[:MAX_FLUSHED_FILES], places[MAX_FLUSHED_FILES:]
-            yield self._namespace.waiting(page)
+                page, keys = keys[:MAX_FLUSHED_FILES], keys[MAX_FLUSHED_FILES:]
+            yield self._namespace.unflushed(page)
 
     async def _flush(self, session: InternalSession, page: Sequence[UnflushedChunk]) -> None:
         """Write inline data to chunk servers, and commit the new chunk ids.
@@ -266,7 +266,7 @@ class InlineFlusher(Worker):
             stored = await gather(self._store(batch, failures) for batch in batches)
             command = journal.Command(settle=journal.Settle(replication=replication))
             for one, chunk in chain.from_iterable(stored):
-                content_id, position = one.place
+                content_id, position = one.key
                 command.settle.settled.add(content_id=content_id, position=position, chunk=chunk)
             if command.settle.settled:
                 await session.change(command)
@@ -277,7 +277,7 @@ class InlineFlusher(Worker):
         self, batch: _Batch, failures: list[GridError]
     ) -> list[tuple[UnflushedChunk, ChunkRef]]:
         """Write a batch, and return the chunks that all of its servers have on disk (R16)."""
-        first = batch.waiting[0]
+        first = batch.unflushed[0]
         scheme = decode_scheme(first.origin.replication)
         try:
             failed = await self._writer.write_batch(scheme, first.spread, batch.request, batch.body)
@@ -293,17 +293,17 @@ class InlineFlusher(Worker):
 class _Batch:
     """A batch of chunks for the same servers, each with a new id (R15)."""
 
-    def __init__(self, session: InternalSession, waiting: Sequence[UnflushedChunk]) -> None:
-        self.waiting = waiting
-        self.body = memoryview(b"".join([one.data for one in waiting]))
+    def __init__(self, session: InternalSession, unflushed: Sequence[UnflushedChunk]) -> None:
+        self.unflushed = unflushed
+        self.body = memoryview(b"".join([one.data for one in unflushed]))
         self.request = StoreChunks()
-        for one in waiting:
+        for one in unflushed:
             chunk = self.request.chunks.add(origin=one.origin).chunk
             chunk.id, chunk.length, chunk.digest = session.new_id(), len(one.data), one.digest
 
     def __iter__(self) -> Iterator[tuple[UnflushedChunk, ChunkRef]]:
         sent = (one.chunk for one in self.request.chunks)
-        return zip(self.waiting, sent, strict=True)
+        return zip(self.unflushed, sent, strict=True)
 
     def check(self) -> None:
         """Verify the data against its digests, after a chunk server has rejected some of it.
@@ -312,7 +312,7 @@ class _Batch:
 
         :raises sqlite3.DatabaseError: if the stored inline data is corrupt.
         """
-        for one in self.waiting:
+        for one in self.unflushed:
             if digest_of(one.data) != one.digest:
                 raise sqlite3.DatabaseError(
                     f"the inline data of {one.origin.path} does not match its digest"

@@ -24,7 +24,7 @@ def replay_inline(journal: Journal, state: Namespace) -> int:
         begin = index = max(journal.first_index, end - STEP)
         while index < end:
             found = journal.read(index, end - index)
-            missing -= state.recall([one.entry for one in found])
+            missing -= state.replay_inline([one.entry for one in found])
             index += len(found)
         end = begin
     return missing

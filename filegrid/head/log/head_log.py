@@ -463,7 +463,7 @@ class HeadLog:
                 self._cache.evict_through(min(entries[-1].index, self.followed()))
                 if len(entries) == most < MAX_APPLIED:
                     await deferLater(self._clock, 0)  # send these responses first
-                if self._namespace.is_long:
+                if self._namespace.needs_write_back:
                     await self._state.run_unless_full(self._namespace.write_back)
                 await self._checkpoint_if_due()
         except Exception as error:
@@ -492,7 +492,7 @@ class HeadLog:
             return
         is_kept = self.is_roomy() and not self._journal.is_too_long
         if not is_kept and await self._fits_in_state():  # save unflushed inline data
-            await self._state.run_unless_full(self._namespace.complete)
+            await self._state.run_unless_full(self._namespace.persist_inline)
         applied_index = self.applied_index
         index = await self._state.run_unless_full(self._namespace.checkpoint)
         if index:

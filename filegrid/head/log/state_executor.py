@@ -148,7 +148,7 @@ class StateExecutor:
         """Keep the database complete, including inline data, while the block copies it."""
         self._namespace.copies += 1
         try:  # the thread continues even if the caller is cancelled
-            await shielded(self.run(self._namespace.complete))
+            await shielded(self.run(self._namespace.persist_inline))
             yield
         finally:
             self._namespace.copies -= 1

@@ -64,7 +64,7 @@ def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int)
     work = _Rebuilder(database, replication)
     database.execute("BEGIN IMMEDIATE")
     work.end_uploads()
-    work.make_whole(salvage)
+    work.merge_extents(salvage)
     work.rebuilt.lacking = len(
         {
             content_id
@@ -97,10 +97,10 @@ class _Rebuilder:
         for session in all_sessions(self._database):
             self._contents.end_uploads(session)
 
-    def make_whole(self, salvage: Salvage) -> None:
+    def merge_extents(self, salvage: Salvage) -> None:
         """Update files in the backup whose extents have since been merged and collected."""
         for last_part, index, chunk in salvage.merged_chunks():
-            self._contents.make_whole(last_part, index, chunk, [])
+            self._contents.merge_extents(last_part, index, chunk, [])
 
     def finish(self) -> None:
         self._tree.end()

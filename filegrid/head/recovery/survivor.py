@@ -43,11 +43,11 @@ def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
             if _continues_state(log, state.registers()):
                 while entries := log.read(state.applied_index + 1, MAX_APPLIED):
                     state.apply([one.entry for one in entries])
-                    if state.is_long:
+                    if state.needs_write_back:
                         state.write_back()
                 made_ms = log.read(log.last_index, 1)[0].entry.command.wall_ms
         lost = state.mark_inline_lost() if has_missing else 0
-        state.complete()
+        state.persist_inline()
         database.execute("PRAGMA wal_checkpoint(TRUNCATE)")
         return describe(database, made_ms), lost
 
@@ -73,7 +73,7 @@ def _open_intact_log(disk: Disk, folder: str, state: Namespace) -> Journal:
                 for path in paths:
                     if path <= damage.subject:
                         for entries in intact_groups(read_file(disk, path)):
-                            state.recall([one.entry for one in entries])
+                            state.replay_inline([one.entry for one in entries])
                         disk.remove(path)
                 if next_one is not None:
                     header = encode_header(next_one.first_index, LOG_FORMAT.newest)

@@ -8,8 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from typing import NamedTuple
 
 from filegrid.errors import ContentCollected
-from filegrid.head.state import inline_view as waiting
-from filegrid.head.state import policies, snapshot, stored_backups
+from filegrid.head.state import inline_view, policies, snapshot, stored_backups
 from filegrid.head.state.extents import decode_position, first_extent
 from filegrid.head.state.inline import ChunkKey, InlineData
 from filegrid.head.state.nodes import names_to, origin_path
@@ -85,7 +84,7 @@ class ChunkView:
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._readers = database
-        self._fresh: Mapping[bytes, InlineData] = {}  # see inline.py
+        self._inline: Mapping[bytes, InlineData] = {}  # see inline.py
 
     @property
     def reads(self) -> sqlite3.Connection:
@@ -119,22 +118,22 @@ class ChunkView:
 
     def data_of(self, content_id: bytes, index: int) -> bytes | None:
         """Return a chunk's inline data, or None if it has been flushed or purged."""
-        return waiting.data_of(self.reads, self._fresh, (content_id, index))
+        return inline_view.data_of(self.reads, self._inline, (content_id, index))
 
-    def fresh(self, content_id: bytes) -> InlineData | None:
+    def inline_in_memory(self, content_id: bytes) -> InlineData | None:
         """Return a content's inline data if it is in memory, without querying the database."""
-        return self._fresh.get(content_id)
+        return self._inline.get(content_id)
 
     def unflushed_keys(self, content_id: bytes | None = None) -> list[ChunkKey]:
         """Return the keys of the unflushed chunks of one content, or of all contents."""
         if content_id is not None:
-            return waiting.places_of(self.reads, self._fresh, content_id)
-        return waiting.places(self.reads, self._fresh)
+            return inline_view.keys_of(self.reads, self._inline, content_id)
+        return inline_view.keys(self.reads, self._inline)
 
-    def waiting(self, places: Sequence[ChunkKey]) -> list[waiting.UnflushedChunk]:
+    def unflushed(self, keys: Sequence[ChunkKey]) -> list[inline_view.UnflushedChunk]:
         """Return those of the given chunks that are still unflushed."""
         with self.moment():
-            return waiting.unflushed_chunks(self.reads, self._fresh, places)
+            return inline_view.unflushed_chunks(self.reads, self._inline, keys)
 
     def _extents(self, content_id: bytes, index: int) -> tuple[Extent, ...]:
         places = (content_id, first_extent(index), first_extent(index + 1))

@@ -392,7 +392,9 @@ class Contents:
             self._database.execute(_DROP_CONTENT, (content_id,))
         return len(rows)
 
-    def make_whole(self, extent: bytes, index: int, chunk: Chunk, released: list[ChunkId]) -> int:
+    def merge_extents(
+        self, extent: bytes, index: int, chunk: Chunk, released: list[ChunkId]
+    ) -> int:
         """Replace the extents of chunk `index` with one merged chunk.
 
         :param part: the id of the last extent. Every content that has it in that chunk is updated.
@@ -410,12 +412,12 @@ class Contents:
         self._registers.now.chunks += bool(count)
         return count
 
-    def settle(self, stored: Mapping[tuple[bytes, int], Chunk]) -> list[tuple[bytes, int]]:
+    def mark_flushed(self, stored: Mapping[tuple[bytes, int], Chunk]) -> list[tuple[bytes, int]]:
         """Record flushed chunks, and return the keys of those that were still inline.
 
         :param stored: the flushed chunks, by content id and index.
         """
-        flushed = self.inline.settle(stored)
+        flushed = self.inline.mark_flushed(stored)
         self._registers.now.chunks += len(flushed)
         return flushed
 
@@ -455,7 +457,7 @@ class Contents:
         for position, chunk in enumerate(chunks, first):
             self._unused.discard(chunk.id)
             self._new_chunks.append((content_id, position, *chunk[:3]))
-            for start, extent in chunk.extents:
+            for start, extent in chunk.parts:
                 self._new_chunks.append((content_id, extent_position(position, start), *extent[:3]))
 
     # Transactions

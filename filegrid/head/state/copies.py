@@ -84,7 +84,7 @@ class Copies:
         attributes = _attributes(change, sources, path)
         size = sum(one.size or 0 for one in sources) + sum(one.length for one in chunks)
         gain = UsageDelta(parent, 0 if old else 1, size - (old.size or 0 if old else 0))
-        self._policies.check_room([gain, *self._files.freed_by(change.completes, names)])
+        self._policies.check_quotas([gain, *self._files.freed_by(change.completes, names)])
 
         shared = self._share(change.content_id, sources)
         content = Publish(
@@ -97,7 +97,7 @@ class Copies:
             chunk_bytes=chunk_bytes,
         )
         if old is not None:
-            self._files.throw_away(old, path, entry)
+            self._files.move_to_trash(old, path, entry)
         node = self._tree.add_file(
             parent,
             names[-1].encode(),

@@ -125,10 +125,10 @@ class FileCommands:
         count = self._contents.check_whole(change, replication, base, chunks)
         attributes = of_version(change, old)
         gain = UsageDelta(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
-        self._policies.check_room([gain, *self.freed_by(change.completes, names)])
+        self._policies.check_quotas([gain, *self.freed_by(change.completes, names)])
 
         if old is not None:
-            self.throw_away(old, path, entry, now=change.continues or change.passing)
+            self.move_to_trash(old, path, entry, now=change.continues or change.passing)
         node = self._tree.add_file(
             parent,
             names[-1].encode(),
@@ -248,7 +248,7 @@ class FileCommands:
             self._check_replaceable(source, target, path, replace=may_replace)
             if not target.is_folder:
                 gains.append(UsageDelta(parent, -1, -(target.size or 0)))
-        self._policies.check_room(gains)
+        self._policies.check_quotas(gains)
         before = self._policies.effective(source.parent)
         if target is not None:
             if target.is_folder:
@@ -256,7 +256,7 @@ class FileCommands:
                 if not self._rights.is_open:
                     self._rights.keep_closed()
             else:
-                self.throw_away(target, path, entry)
+                self.move_to_trash(target, path, entry)
         self._tree.move(source, parent, target_names[-1].encode())
         if not source.is_folder:
             self._shares.moved(source, parent, target_names[-1].encode())
@@ -299,11 +299,11 @@ class FileCommands:
             raise FolderNotEmpty("the folder contains files", path)
         if change.if_plain and self._database.execute(_IS_CONFIGURED, (node.id,)).fetchone()[0]:
             raise InvalidRequest("the folder has a policy, a grant or a share link", path)
-        self.throw_away(node, path, entry, now=change.now)
+        self.move_to_trash(node, path, entry, now=change.now)
         self._audit_log.touched(entry, REMOVED, path, node)
         return journal.Outcome(count=1)
 
-    def throw_away(
+    def move_to_trash(
         self, node: NodeRow, path: str, entry: journal.Entry, *, now: bool = False
     ) -> None:
         """Move a node to the trash for the folder's retention time, or for no time if `now`."""
@@ -328,7 +328,7 @@ class FileCommands:
                 advice="restore to another path",
             )
         parent = self._tree.find_folder(names[:-1])
-        self._policies.check_room([UsageDelta(parent, *self._tree.weight(node))])
+        self._policies.check_quotas([UsageDelta(parent, *self._tree.weight(node))])
         self._trash.take_out(node, parent, names[-1].encode())
         path = join_path(names)
         self._audit_log.touched(entry, RESTORED, path, node, parent)

@@ -44,8 +44,8 @@ class InlineLookup(ChainMap[bytes, InlineData]):
 
     def get(self, key: bytes, default: Any = None) -> Any:
         """Look up a key once in each map. ChainMap.get looks twice, which would race."""
-        fresh, taken = self.maps
-        return fresh.get(key) or taken.get(key, default)
+        in_memory, taken = self.maps
+        return in_memory.get(key) or taken.get(key, default)
 
 
 _ADD = "INSERT INTO inline VALUES (ROWS)"
@@ -91,21 +91,21 @@ class InlineStore:
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
         self._database = database
         self._registers = registers
-        self.fresh: dict[bytes, InlineData] = {}
+        self.in_memory: dict[bytes, InlineData] = {}
         self._added: list[bytes] = []  # added in this transaction; `_taken` holds the removed
         self._taken: dict[bytes, InlineData] = {}
-        self.readable = InlineLookup(self.fresh, self._taken)
+        self.readable = InlineLookup(self.in_memory, self._taken)
         """The data for readers that see the database as it was before this transaction."""
 
     @property
     def _has_written(self) -> bool:
         """Whether the database holds any inline data."""
-        return self._registers.now.inline_contents > len(self.fresh)
+        return self._registers.now.inline_contents > len(self.in_memory)
 
-    def add(self, content_id: bytes, carried: InlineData) -> None:
-        self.fresh[content_id] = carried
+    def add(self, content_id: bytes, inline: InlineData) -> None:
+        self.in_memory[content_id] = inline
         self._added.append(content_id)
-        self._count(1, len(carried.data))
+        self._count(1, len(inline.data))
 
     def share(self, shared: Sequence[Row]) -> None:
         """Copy the inline data of existing contents to a new content.
@@ -121,7 +121,7 @@ class InlineStore:
 
     def drop(self, content_id: bytes, position: int) -> bool:
         """Delete a chunk's inline data, and return whether it had any."""
-        if position == 0 and content_id in self.fresh:
+        if position == 0 and content_id in self.in_memory:
             self._count(-1, -len(self._take(content_id).data))
             return True
         if not self._has_written:
@@ -132,33 +132,33 @@ class InlineStore:
             self._count(-1, -length)
         return bool(found)
 
-    def settle(self, stored: Mapping[ChunkKey, Chunk]) -> list[ChunkKey]:
+    def mark_flushed(self, stored: Mapping[ChunkKey, Chunk]) -> list[ChunkKey]:
         """Replace inline data with the chunks that were flushed to chunk servers.
 
         :returns: the keys that were still inline and whose length and digest matched.
         """
-        fresh = {place for place in stored if place[1] == 0 and place[0] in self.fresh}
-        others = [place for place in stored if place not in fresh] if self._has_written else []
-        here = fresh.union(read_rows(self._database, _WRITTEN, others))
+        in_memory = {key for key in stored if key[1] == 0 and key[0] in self.in_memory}
+        others = [key for key in stored if key not in in_memory] if self._has_written else []
+        here = in_memory.union(read_rows(self._database, _WRITTEN, others))
         chunks = set(read_rows(self._database, _CHUNKS, [one for one in stored if one in here]))
         flushed = [one for one, new in stored.items() if (*one, new.length, new.digest) in chunks]
         write_rows(self._database, _SET_FLUSHED, [(*one, *stored[one][:3]) for one in flushed])
-        for place in flushed:
-            if place in fresh:
-                self._take(place[0])
-        write_rows(self._database, _DROP_FLUSHED, [one for one in flushed if one not in fresh])
-        self._count(-len(flushed), -sum(stored[place].length for place in flushed))
+        for key in flushed:
+            if key in in_memory:
+                self._take(key[0])
+        write_rows(self._database, _DROP_FLUSHED, [one for one in flushed if one not in in_memory])
+        self._count(-len(flushed), -sum(stored[key].length for key in flushed))
         return flushed
 
     def write(self, content_ids: Iterable[bytes] | None = None) -> None:
         """Move the inline data of these contents, or of all, from memory to the database."""
-        wanted = self.fresh if content_ids is None else self.fresh.keys() & content_ids
+        wanted = self.in_memory if content_ids is None else self.in_memory.keys() & content_ids
         rows = [(one, 0, self._take(one).data) for one in sorted(wanted)]
         write_rows(self._database, _ADD, rows)
 
     def _take(self, content_id: bytes) -> InlineData:
-        taken = self._taken[content_id] = self.fresh[content_id]
-        del self.fresh[content_id]  # delete last, so that readers always find it
+        taken = self._taken[content_id] = self.in_memory[content_id]
+        del self.in_memory[content_id]  # delete last, so that readers always find it
         return taken
 
     def _count(self, contents: int, size: int) -> None:
@@ -171,16 +171,16 @@ class InlineStore:
     def count_missing(self) -> int:
         """Return the number of inline chunks that are neither in the database nor in memory."""
         written, _ = self._database.execute(_COUNT).fetchone()
-        return int(self._registers.now.inline_contents - written - len(self.fresh))
+        return int(self._registers.now.inline_contents - written - len(self.in_memory))
 
-    def recall(self, entries: Iterable[Entry]) -> int:
+    def replay(self, entries: Iterable[Entry]) -> int:
         """Restore missing inline data from the log entries that carried it.
 
         :returns: the number of contents restored.
         """
         carried = [(one.command.publish, one.index) for one in entries]
         # A client that got no response may have sent the same command again.
-        carried = [(one, index) for one, index in carried if one.content_id not in self.fresh]
+        carried = [(one, index) for one, index in carried if one.content_id not in self.in_memory]
         keys = [(one.content_id,) for one, _ in carried if one.data_digest]
         missing = set(read_rows(self._database, _MISSING, keys))
         # A rejected command may have named the same content, so match the size and digest. The size
@@ -190,7 +190,7 @@ class InlineStore:
             for one, index in carried
             if (one.content_id, one.size, one.data_digest) in missing
         }
-        self.fresh.update(found)
+        self.in_memory.update(found)
         return len(found)
 
     def add_placeholders(self) -> None:
@@ -201,7 +201,7 @@ class InlineStore:
         self.write()
         self._database.execute(_ADD_PLACEHOLDERS, (first_extent(0),))
 
-    def give_up(self) -> int:
+    def mark_lost(self) -> int:
         """Declare the remaining placeholders lost, by giving them ids that no chunk server has.
 
         :returns: the number of lost chunks.
@@ -224,9 +224,9 @@ class InlineStore:
 
     def forget(self) -> None:
         """Undo the in-memory changes after a rollback."""
-        self.fresh.update(self._taken)
+        self.in_memory.update(self._taken)
         for content_id in self._added:
-            self.fresh.pop(content_id, None)
+            self.in_memory.pop(content_id, None)
         self.end()
 
 

@@ -18,10 +18,10 @@ from filegrid.protocol.wire import values_pb2 as wire
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 
 _DATA = "SELECT data FROM inline WHERE content_id = ? AND position = ?"
-_PLACES = "SELECT content_id, position FROM inline"
-_PLACES_OF = f"{_PLACES} WHERE content_id = ?"
-_UNFLUSHED = """SELECT chunks.content_id, chunks.position, data, chunks.digest, contents.replication,
-        chunk_bytes, chunk_count, mtime_ms, attributes, parent, name
+_KEYS = "SELECT content_id, position FROM inline"
+_KEYS_OF = f"{_KEYS} WHERE content_id = ?"
+_UNFLUSHED = """SELECT chunks.content_id, chunks.position, data, chunks.digest,
+        contents.replication, chunk_bytes, chunk_count, mtime_ms, attributes, parent, name
     FROM chunks LEFT JOIN inline USING (content_id, position) JOIN contents USING (content_id)
         JOIN nodes ON nodes.id = contents.node LEFT JOIN attributes ON attributes.node = nodes.id
     WHERE (chunks.content_id, chunks.position) IN (SELECT * FROM (VALUES (ROWS)))
@@ -40,41 +40,43 @@ class UnflushedChunk(NamedTuple):
     spread: wire.Spread.ValueType
 
     @property
-    def place(self) -> ChunkKey:
+    def key(self) -> ChunkKey:
         return self.origin.content_id, self.origin.index
 
 
 def data_of(
-    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], place: ChunkKey
+    database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData], key: ChunkKey
 ) -> bytes | None:
     content_id, position = place
-    if position == 0 and (kept := fresh.get(content_id)) is not None:
+    if position == 0 and (kept := in_memory.get(content_id)) is not None:
         return kept.data
-    row = database.execute(_DATA, place).fetchone()
+    row = database.execute(_DATA, key).fetchone()
     return row[0] if row else None
 
 
-def places(database: sqlite3.Connection, fresh: Mapping[bytes, InlineData]) -> list[ChunkKey]:
-    return [*((content_id, 0) for content_id in list(fresh)), *database.execute(_PLACES)]
+def keys(database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData]) -> list[ChunkKey]:
+    return [*((content_id, 0) for content_id in list(in_memory)), *database.execute(_KEYS)]
 
 
-def places_of(
-    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], content_id: bytes
+def keys_of(
+    database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData], content_id: bytes
 ) -> list[ChunkKey]:
     return (
-        [(content_id, 0)] if content_id in fresh else [*database.execute(_PLACES_OF, (content_id,))]
+        [(content_id, 0)]
+        if content_id in in_memory
+        else [*database.execute(_KEYS_OF, (content_id,))]
     )
 
 
 def unflushed_chunks(
-    database: sqlite3.Connection, fresh: Mapping[bytes, InlineData], wanted: Sequence[ChunkKey]
+    database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData], wanted: Sequence[ChunkKey]
 ) -> list[UnflushedChunk]:
     """Return those of the wanted chunks that are still unflushed, in the same order."""
     folders: dict[int, tuple[list[str] | None, wire.Spread.ValueType]] = {}
     found: dict[ChunkKey, UnflushedChunk] = {}
     for row in list(read_rows(database, _UNFLUSHED, wanted)):
         content_id, position, data, digest, *numbers, attributes, parent, name = row
-        kept = fresh.get(content_id) if position == 0 else None
+        kept = in_memory.get(content_id) if position == 0 else None
         if kept is not None and kept.digest == digest:
             data = kept.data
         if data is None:  # just flushed, or the client has reused the id
@@ -97,4 +99,4 @@ def unflushed_chunks(
         if attributes and position == 0:
             origin.attributes.CopyFrom(recovery_attributes(wire.Attributes.FromString(attributes)))
         found[content_id, position] = UnflushedChunk(data, digest, origin, spread)
-    return [found[place] for place in wanted if place in found]
+    return [found[key] for key in wanted if key in found]

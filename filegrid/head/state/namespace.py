@@ -61,7 +61,7 @@ class Namespace(NamespaceView):
         self.is_held = False
         self._registers = RegisterFile(database)
         self._dispatcher = CommandDispatcher(database, self._registers)
-        self._fresh = self._dispatcher.inline.readable
+        self._inline = self._dispatcher.inline.readable
         self.copies = 0
         """The number of database copies in progress. While nonzero, inline data is written too."""
         self._written_back_rows = 0
@@ -178,16 +178,16 @@ class Namespace(NamespaceView):
                 ) from error
             raise
 
-    def complete(self) -> None:
+    def persist_inline(self) -> None:
         """Write all in-memory inline data to the database, so that it no longer needs the log."""
         self._write(self._dispatcher.inline.write)
 
-    def recall(self, entries: Sequence[journal.Entry]) -> int:
+    def replay_inline(self, entries: Sequence[journal.Entry]) -> int:
         """Restore missing inline data from applied entries (:mod:`filegrid.head.inline.replay`).
 
         :returns: the number of contents restored.
         """
-        return self._dispatcher.inline.recall(entries)
+        return self._dispatcher.inline.replay(entries)
 
     def add_inline_placeholders(self) -> None:
         """Insert placeholders for inline data that the log has lost too.
@@ -201,7 +201,7 @@ class Namespace(NamespaceView):
 
         :returns: the number of lost chunks.
         """
-        return self._write(self._dispatcher.inline.give_up)
+        return self._write(self._dispatcher.inline.mark_lost)
 
     def _write(self, change: Callable[[], T]) -> T:
         """Run a change that does not come from a log entry, in its own transaction."""
@@ -216,7 +216,7 @@ class Namespace(NamespaceView):
         return self._dispatcher.inline.count_missing()
 
     @property
-    def is_long(self) -> bool:
+    def needs_write_back(self) -> bool:
         """Whether SQLite's WAL has grown enough to call :meth:`write_back`."""
         return self._database.total_changes - self._written_back_rows >= WRITE_BACK_ROWS
 
@@ -243,7 +243,7 @@ class Namespace(NamespaceView):
         finally:
             self._database.execute("PRAGMA synchronous = NORMAL")
         self._dispatcher.forget()
-        self._dispatcher.inline.fresh.clear()
+        self._dispatcher.inline.in_memory.clear()
         self._is_open, self._rights = self._dispatcher.is_open, {}
 
     def checkpoint(self) -> int:
@@ -260,5 +260,5 @@ class Namespace(NamespaceView):
             self._database.execute(f"PRAGMA busy_timeout = {BUSY_MS}")
         if row[0]:
             return 0
-        still_needed = (one.log_index - 1 for one in self._dispatcher.inline.fresh.values())
+        still_needed = (one.log_index - 1 for one in self._dispatcher.inline.in_memory.values())
         return min(still_needed, default=self._registers.now.applied_index)

@@ -167,7 +167,7 @@ class Policies:
             self._cache[folder] = _policy(row) if row else None
         return self._cache[folder]
 
-    def check_room(self, gains: Iterable[UsageDelta]) -> None:
+    def check_quotas(self, gains: Iterable[UsageDelta]) -> None:
         """Check that these usage changes, taken together, stay within every quota.
 
         :raises NoSpace: for the folder whose quota would be exceeded.
@@ -185,7 +185,7 @@ class Policies:
                     size[folder] += gain.bytes
         if not limits:
             return
-        self._tree.flush()
+        self._tree.write_totals()
         for folder, policy in limits.items():
             used_files, used_bytes = totals(self._database, folder)
             self._check(folder, "bytes", policy.quota_bytes, used_bytes, size[folder])

@@ -167,7 +167,7 @@ class Sessions:
         return found is not None and found.may_publish(unique)
 
     def end(self, session: SessionId) -> None:
-        self.flush()
+        self.write()
         self._known.pop(session, None)
         self._database.execute(_DROP_RESULTS, (session,))
         self._database.execute(_DROP, (session,))
@@ -212,7 +212,7 @@ class Sessions:
             known.last = max(known.last, sequence)
             self._results[session, sequence] = outcome
 
-    def flush(self) -> None:
+    def write(self) -> None:
         """Write the buffered results and delete the acknowledged ones."""
         results: list[Row] = [
             (session, sequence, _serialize(outcome))
@@ -229,7 +229,7 @@ class Sessions:
 
     def finish(self) -> None:
         """Write the buffers at the end of a transaction, and bound the cache."""
-        self.flush()
+        self.write()
         if len(self._known) > MAX_KNOWN:
             self._known.clear()
 

@@ -57,25 +57,25 @@ class UploadCommands:
         self._contents.stage(change.content_id, change.first_index, chunks)
         return journal.Outcome(count=len(chunks))
 
-    def make_whole(self, change: journal.MakeWhole, entry: journal.Entry) -> journal.Outcome:
+    def merge_extents(self, change: journal.MakeWhole, entry: journal.Entry) -> journal.Outcome:
         session = SessionId(entry.command.once.session)
         (chunk,) = self._contents.new_chunks([change.chunk], session)
         released: list[ChunkId] = []
-        count = self._contents.make_whole(change.last_part, change.index, chunk, released)
+        count = self._contents.merge_extents(change.last_part, change.index, chunk, released)
         published = [chunk.id] if count else []
         return journal.Outcome(count=count, released=released, published=published)
 
-    def settle(self, change: journal.Settle, entry: journal.Entry) -> journal.Outcome:
+    def flush_inline(self, change: journal.Settle, entry: journal.Entry) -> journal.Outcome:
         session = SessionId(entry.command.once.session)
         chunks = self._contents.new_chunks([one.chunk for one in change.settled], session)
         stored: dict[tuple[bytes, int], Chunk] = {}
         for one, chunk in zip(change.settled, chunks, strict=True):
             stored.setdefault((one.content_id, one.position), chunk)
-        settled = self._contents.settle(stored)
-        published = [stored[place].id for place in settled]
-        now = self._contents.replications({one for one, _ in settled})
+        flushed = self._contents.mark_flushed(stored)
+        published = [stored[key].id for key in flushed]
+        now = self._contents.replications({one for one, _ in flushed})
         # The replication of some files may have changed while the flush was in flight.
-        resized = [one for one, _ in settled if now[one] != change.replication]
+        resized = [one for one, _ in flushed if now[one] != change.replication]
         return journal.Outcome(count=len(published), published=published, resized=resized)
 
     def forget_released(

@@ -19,16 +19,16 @@ from filegrid.head.state import (
     access_keys,
     audit_log,
     events,
+    grants,
     invitations,
     policies,
+    revocations,
     shares,
     stored_backups,
     symlinks,
     tickets,
     trash,
 )
-from filegrid.head.state import grants as rights
-from filegrid.head.state import revocations as revoking
 from filegrid.head.state.chunks import ChunkView
 from filegrid.head.state.membership import RegisteredHead
 from filegrid.head.state.nodes import (
@@ -113,11 +113,11 @@ class NamespaceView(ChunkView):
     @property
     def is_open(self) -> bool:
         """Whether the grid has no grants, so that every client has full access."""
-        return rights.is_open(self.reads)
+        return grants.is_open(self.reads)
 
     def grants(self) -> int:
         """Return the number of grants."""
-        return rights.count(self.reads)
+        return grants.count(self.reads)
 
     # Paths
 
@@ -311,7 +311,7 @@ class NamespaceView(ChunkView):
 
     def revocations(self) -> list[Revocation]:
         """Return the certificate revocations, sorted by name."""
-        return revoking.revocations(self.reads)
+        return revocations.revocations(self.reads)
 
     def key(self, access_key: str) -> access_keys.FoundKey | None:
         """Return the owner of an access key, or None if the key is unknown."""
@@ -335,7 +335,7 @@ class NamespaceView(ChunkView):
 
     def is_known(self, name: str) -> bool:
         """Return whether a name belongs to a known session, server, head or invitation."""
-        return revoking.is_known(self.reads, name)
+        return revocations.is_known(self.reads, name)
 
     def ticket_keys(self) -> tuple[wire.TicketKeys, int]:
         """Return the ticket keys and the start of their period (see :func:`.tickets.find`)."""

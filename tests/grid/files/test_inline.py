@@ -188,7 +188,7 @@ class Settles(InlineCase):
         assert damaged is not None and isinstance(damaged.node, Head)
         names = damaged.node._namespace
         names.commit()
-        names.complete()
+        names.persist_inline()
         with names._database as database:
             database.execute("UPDATE inline SET data = ?", (b"shorn",))
         self.grid.advance(15)

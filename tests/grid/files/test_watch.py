@@ -129,7 +129,7 @@ class Watching(GridCase):
         for number in range(20):
             self.run_(self.client.mkdir(f"/{number}"))
         error = self.assertRaises(HistoryGone, self.run_, first.next())
-        self.assertIn("list anew, then watch from", str(error))
+        self.assertIn("list the files again, then watch from", str(error))
         self.run_(self.client.mkdir("/last"))
         self.assertEqual(told(self.so_far("/", error.latest)), [("made", "/last")])
         self.assertRaises(HistoryGone, self.so_far, "/", 10**15)

@@ -55,7 +55,7 @@ class Outdated(HeadsCase):
         self.until(lambda: machine.node is None)
         self.assertLess(self.grid.clock.seconds() - begun, LEASE_SECONDS)
         self.assertIsInstance(machine.fatal, OutdatedDisk)
-        self.assertIn("move its data folder aside", str(machine.fatal))
+        self.assertIn("move the data folder aside", str(machine.fatal))
 
     def test_log(self) -> None:
         """One that lacks entries is refused, again and again; emptied, it joins as a new one."""

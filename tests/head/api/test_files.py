@@ -52,7 +52,7 @@ class Moments(SynchronousTestCase):
             self.take_apart()
             found.append(seen.manifest(listing.nodes[0].content_id, 0, 1)[0])
 
-        names = ("fleet", "collector", "propose", "status", "settling", "level")
+        names = ("fleet", "collector", "propose", "status", "flusher", "level")
         others: Any = {name: Mock() for name in names}
         manifests: Any = SimpleNamespace(add_pages=add_pages)
         verbs = FileHandlers(
@@ -73,7 +73,7 @@ class Moments(SynchronousTestCase):
             return node
 
         self.patch(AuthorizedView, "opened", opened)
-        names = ("wholes", "settling", "hot", "tickets")
+        names = ("wholes", "flusher", "inline_cache", "tickets")
         others: Any = {name: Mock() for name in names}
         fleet = Mock()
         fleet.roster.complete, fleet.roster.lost_disks = True, []

@@ -69,9 +69,9 @@ class Recalls(SynchronousTestCase):
         copy = state.stat("/copy").content_id
         found = [state.data_of(one, 0) for one in (first, copy, last, removed, settled)]
         self.assertEqual(found, [b"/first", b"/first", b"/last", None, None])
-        self.assertEqual(len(state.waiting(state.unflushed_keys())), 3)
+        self.assertEqual(len(state.unflushed(state.unflushed_keys())), 3)
         self.assertEqual(state.checkpoint(), len(self.driver.log) - 1)  # the last is needed there
-        state.complete()
+        state.persist_inline()
         self.assertEqual(state.checkpoint(), len(self.driver.log))
         self.assertEqual(Namespace(self.disk.database("/head/names.db")).count_missing(), 0)
 
@@ -119,6 +119,6 @@ class Recalls(SynchronousTestCase):
         self.assertEqual(state.count_missing(), 0)
         (chunk,), _ = state.manifest(lost, 0, 9)
         self.assertEqual((chunk.id, chunk.length), (lost, 5))
-        self.assertEqual([one.place for one in state.waiting(state.unflushed_keys())], [(kept, 0)])
+        self.assertEqual([one.key for one in state.unflushed(state.unflushed_keys())], [(kept, 0)])
         self.assertEqual(state.chunk_ids_after(b"", 9), sorted([lost, long.id]))
         self.assertEqual((state.counts().chunks, state.registers().inline_bytes), (2, 5))

@@ -293,7 +293,7 @@ class Little(LedgerTestCase):
         ):
             self.successResultOf(self.begin(self.command(1)))
             full = sqlite3.OperationalError("database or disk is full")
-            self.patch(self.namespace._changes, "finish", Mock(side_effect=full))
+            self.patch(self.namespace._dispatcher, "finish", Mock(side_effect=full))
             with contextlib.suppress(Unavailable):
                 come_upon()
             self.assertIsInstance(self.log.failure, NoSpace)
@@ -467,7 +467,7 @@ class Ends(LedgerTestCase):
         self.end()
         error = self.failureResultOf(change, Unavailable).value
         self.assertNotIsInstance(error, NotLeader)
-        self.assertIn("may be in the log", str(error))
+        self.assertIn("may still be committed", str(error))
         self.log.commit_to(4)  # by the next leader
         self.clock.advance(FOLLOWER_BATCH_SECONDS)
         self.assertEqual(self.namespace.stat("/1").path, "/1")

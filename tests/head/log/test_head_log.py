@@ -287,7 +287,7 @@ class Replacing(HeadLogTestCase):
             command = journal.Command(barrier=journal.Barrier(leader="x" * 1000))
             entry = EncodedEntry.of(journal.Entry(epoch=1, index=index, command=command))
             self.successResultOf(Deferred.fromCoroutine(self.log.append([entry], yes)))
-            self.assertLess(self.log._recent.bytes, 11_100)
+            self.assertLess(self.log._cache.bytes, 11_100)
         found = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 200)))
         self.assertEqual([entry.index for entry in found], list(range(1, 101)))
 
@@ -296,12 +296,12 @@ class Replacing(HeadLogTestCase):
         self.log.followed = lambda: 100
         self.accept(message(0, 0, entries(1, 300), commit=200))
         self.clock.advance(0)
-        self.assertIsNone(self.log._recent.find(1, 1))
-        self.assertTrue(self.log._recent.find(100, 1))
+        self.assertIsNone(self.log._cache.find(1, 1))
+        self.assertTrue(self.log._cache.find(100, 1))
         self.log.followed = lambda: 300
         self.accept(message(300, 1, commit=201))
-        self.assertIsNone(self.log._recent.find(100, 1))
-        self.assertTrue(self.log._recent.find(201, 1))
+        self.assertIsNone(self.log._cache.find(100, 1))
+        self.assertTrue(self.log._cache.find(201, 1))
         self.assertEqual(self.epochs()[:3], [1, 1, 1])
 
     def test_while_entries_are_applied(self) -> None:

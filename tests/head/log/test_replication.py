@@ -423,7 +423,7 @@ class Ships(ShippingCase):
     def test_end_while_reading(self) -> None:
         """What is read while the term ends is not sent: it may be of two logs."""
         self.world(configured([1] * 3, A, B), [], epoch=2)
-        self.leader.log._recent.clear()  # so that the log is read from the disk
+        self.leader.log._cache.clear()  # so that the log is read from the disk
         self.shipping.serve({B})
         self.shipping.end()
         self.pass_time(1)

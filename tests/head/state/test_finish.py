@@ -118,7 +118,7 @@ class WrittenBack(SynchronousTestCase):
     def fill(self, files: int) -> None:
         for number in range(files):
             self.driver.put(f"/{number}", self.driver.new_chunk())
-            if self.driver.namespace.is_long:
+            if self.driver.namespace.needs_write_back:
                 self.driver.namespace.write_back()
 
     def test_survives(self) -> None:

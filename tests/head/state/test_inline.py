@@ -89,7 +89,7 @@ class Inline(unittest.SynchronousTestCase):
 
     def test_read_meanwhile(self) -> None:
         """Another thread may commit at any moment while somebody reads what has just settled."""
-        inline = self.driver.namespace._changes.inline
+        inline = self.driver.namespace._dispatcher.inline
 
         class Committed(dict[bytes, InlineData]):
             def __contains__(self, key: object) -> bool:
@@ -115,16 +115,16 @@ class Inline(unittest.SynchronousTestCase):
             with closing(writer), closing(reader):
                 names = Namespace(writer, reader)
                 names.apply(self.driver.log[:before])
-                (old,) = names.waiting(names.unflushed_keys())
+                (old,) = names.unflushed(names.unflushed_keys())
                 finish, seen = names._finish, [old]
 
                 def look() -> None:
-                    seen.extend(names.waiting(names.unflushed_keys()))
+                    seen.extend(names.unflushed(names.unflushed_keys()))
                     finish()
 
                 self.patch(names, "_finish", look)
                 names.apply(self.driver.log[before:])
-                seen += names.waiting(names.unflushed_keys())
+                seen += names.unflushed(names.unflushed_keys())
         self.assertEqual([one.data for one in seen], [b"old", b"new"])
 
     def test_other_replication(self) -> None:
@@ -171,7 +171,7 @@ class Inline(unittest.SynchronousTestCase):
             self.driver.rename(name, f"/d{deep}{name}")
         self.driver.rename("/d", f"{deep}/d")
         names = self.driver.namespace
-        (waiting,) = names.waiting(names.unflushed_keys())
+        (waiting,) = names.unflushed(names.unflushed_keys())
         record = self.driver.namespace.chunk(stored.id)
         assert record is not None
         told = self.driver.namespace.origin(record).path, waiting.origin.path

@@ -369,7 +369,7 @@ class TheRest(NamespaceTestCase):
         """A database that lost its version to a damaged disk is not taken for a new one."""
         self.grid.make("/a")
         self.grid.database.execute("PRAGMA user_version = 0")
-        with self.assertRaisesRegex(sqlite3.DatabaseError, "no version"):
+        with self.assertRaisesRegex(sqlite3.DatabaseError, "no schema version"):
             Namespace(self.grid.database)
         self.assertEqual(self.grid.names(), ["/a"])
 

@@ -113,7 +113,7 @@ class Comparison(RuleBasedStateMachine):
             if reads_every and start % reads_every == 0:
                 assert namespace.registers().applied_index == start + 1
         namespace.commit()
-        namespace.complete()
+        namespace.persist_inline()
         assert list(database.iterdump()) == dump, (size, reads_every)
         database.close()
 
@@ -338,9 +338,9 @@ def busy_log() -> list[journal.Entry]:
     grid.copy("/s", target="/v")
     grid.remove("/t")
     settle = journal.Settle(replication=2)
-    for waiting in grid.namespace.waiting(sorted(grid.namespace.unflushed_keys())):
+    for waiting in grid.namespace.unflushed(sorted(grid.namespace.unflushed_keys())):
         stored = Chunk(grid.new_chunk().id, len(waiting.data), Digest(waiting.digest)).to_wire()
-        settle.settled.add(content_id=waiting.place[0], chunk=stored)
+        settle.settled.add(content_id=waiting.key[0], chunk=stored)
     grid.remove("/u", now=True)
     grid.purge(100)
     assert len(grid.once(settle=settle).published) == 3
@@ -365,7 +365,7 @@ class Determinism(unittest.SynchronousTestCase):
             namespace = Namespace(database)
             for start in range(0, len(log), size):
                 namespace.apply(log[start : start + size])
-            namespace.complete()
+            namespace.persist_inline()
             dumps.append(list(database.iterdump()))
             database.close()
         self.assertEqual(dumps[0], dumps[1])
@@ -377,15 +377,15 @@ class Determinism(unittest.SynchronousTestCase):
         whole = sqlite3.connect(":memory:")
         first = Namespace(whole)
         outcomes = first.apply(log)
-        first.complete()
+        first.persist_inline()
         for cut in range(len(log)):
             database = sqlite3.connect(":memory:")
             Namespace(database).apply(log[:cut])
             namespace = Namespace(database)
             lacking = namespace.count_missing()
-            self.assertEqual(namespace.recall(log[:cut]), lacking)
+            self.assertEqual(namespace.replay_inline(log[:cut]), lacking)
             again = namespace.apply(log)
-            namespace.complete()
+            namespace.persist_inline()
             self.assertEqual(again[:cut], [journal.Outcome()] * cut)
             self.assertEqual(again[cut:], outcomes[cut:])
             self.assertEqual(list(database.iterdump()), list(whole.iterdump()))
