@@ -16,7 +16,7 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client import NANOSECONDS, Content, GridClient, Stat
 from filegrid.errors import NoSuchPath, NotAFolder
-from filegrid.gateway.streams import WHOLE_BYTES, Stream
+from filegrid.gateway.streams import WHOLE_BYTES, FileStream
 from filegrid.gateway.zip_format import Entry, ZipStream
 from filegrid.http.messages import Pieces
 from filegrid.model import UPLOADS
@@ -127,7 +127,7 @@ async def _read_ahead(page: Sequence[Content]) -> AsyncGenerator[tuple[Content, 
             if index in ahead:
                 yield content, _body_of(await ahead.pop(index))
             elif content.stat.kind == "file":
-                async with aclosing(Stream(content, 0, content.stat.size)) as stream:
+                async with aclosing(FileStream(content, 0, content.stat.size)) as stream:
                     yield content, stream
             else:
                 yield content, _body_of()

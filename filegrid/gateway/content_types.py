@@ -5,7 +5,7 @@ from __future__ import annotations
 import mimetypes
 
 from filegrid.client import Stat
-from filegrid.gateway.s3.properties import OURS
+from filegrid.gateway.s3.properties import S3_PREFIX
 
 BINARY = "application/octet-stream"
 
@@ -24,7 +24,7 @@ def type_of(stat: Stat) -> str:
     The bytes are served without Content-Encoding, so a compressed file has the type of its
     compression, and not that of its contents.
     """
-    coding = stat.metadata.get(f"{OURS}content-encoding", "").lower()
+    coding = stat.metadata.get(f"{S3_PREFIX}content-encoding", "").lower()
     outermost = coding.rpartition(",")[2].strip()
     if outermost in _COMPRESSED or outermost in ("br", "deflate"):
         return _COMPRESSED.get(outermost, BINARY)

@@ -29,7 +29,7 @@ from filegrid.gateway.archives import ARCHIVES
 from filegrid.gateway.conditions import http_date, requested_span
 from filegrid.gateway.content_types import BINARY, type_of
 from filegrid.gateway.streams import WHOLE_BYTES, body_of
-from filegrid.gateway.upload_expiry import Expiry
+from filegrid.gateway.upload_expiry import UploadExpiry
 from filegrid.http.messages import (
     Answer,
     Body,
@@ -68,7 +68,7 @@ class FilesApi:
 
     def __init__(self, client_for: ClientFor) -> None:
         self._client_for = client_for
-        self._expiry = Expiry()
+        self._expiry = UploadExpiry()
 
     async def answer(self, request: Request) -> Answer:
         """Handle a request for a file or folder.

@@ -15,7 +15,7 @@ from filegrid.errors import GridError, NotPermitted, Unavailable, one_line
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.grid_metrics import grid_metrics
 from filegrid.gateway.latencies import Latencies
-from filegrid.gateway.status_request import ASK_SECONDS, Glance
+from filegrid.gateway.status_request import STATUS_TIMEOUT_SECONDS, StatusPoller
 from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.monitoring.exposition import CONTENT_TYPE, exposition
 from filegrid.monitoring.process import process_figures
@@ -36,7 +36,7 @@ class MetricsEndpoint:
     """
 
     def __init__(
-        self, client: GridClient, callers: Callers, latencies: Latencies, glance: Glance
+        self, client: GridClient, callers: Callers, latencies: Latencies, glance: StatusPoller
     ) -> None:
         self._glance = glance
         self._callers = callers
@@ -89,7 +89,9 @@ class MetricsEndpoint:
         :raises Unavailable: if the request times out.
         """
         try:
-            return await Deferred.fromCoroutine(asking).addTimeout(ASK_SECONDS, self._clock)
+            return await Deferred.fromCoroutine(asking).addTimeout(
+                STATUS_TIMEOUT_SECONDS, self._clock
+            )
         except TimeoutError:
             raise Unavailable(
                 "the heads are not responding", advice="see 'filegrid status'"

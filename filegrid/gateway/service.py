@@ -1,6 +1,6 @@
-"""A gateway: the files of a grid for programs that speak HTTPS or S3, and nothing of FileGrid.
+"""The gateway service, which serves the grid's files over plain HTTPS and S3 on one port.
 
-It has no state but its connections: run as many as you like. One port serves both.
+A gateway is stateless apart from its connections, so any number of them can run.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from filegrid.client import GridClient
 from filegrid.errors import Busy
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.latencies import Latencies
-from filegrid.gateway.s3.router import S3
-from filegrid.gateway.web import Web
+from filegrid.gateway.s3.router import S3Router
+from filegrid.gateway.web import WebRouter
 from filegrid.http.connection import Connection, make_room
 from filegrid.http.messages import Answer, Request
 from filegrid.model import Identity
@@ -26,69 +26,73 @@ from filegrid.net.tasks import shielded
 from filegrid.trace import current
 
 _IN_QUERY = re.compile(rb"(^|&)(X-Amz-Signature|AWSAccessKeyId)=")
-"""The second is version 2, which S3's door refuses by name."""
+"""Matches a presigned URL. AWSAccessKeyId is signature version 2, which gets a specific S3
+error.
+"""
 
 STOP_SECONDS = 10.0
-"""In which requests that are under way may come to their end when the gateway stops."""
+"""The grace period for in-flight requests when the gateway stops."""
 
 
-LEAVE_SECONDS = 5.0
-"""For what the clients of the grid still have to say; all that matters has been answered."""
+CLOSE_SECONDS = 5.0
+"""The timeout for closing the grid clients at shutdown, after all responses have been sent."""
 
 UPLOADS_BYTES = 384 * 1024 * 1024
-"""Of all chunks that come in. In half of it twenty parts of 8 MiB, as programs send them at once,
-need no files."""
+"""The spool limit for all incoming chunks. Half of it holds twenty concurrent 8 MiB parts in
+memory, as S3 clients send them.
+"""
 
 MAX_CONNECTIONS = 5000
-"""Of 50 KiB each while they are idle. For more, the oldest idle one has to go."""
+"""The connection limit, at which the oldest idle connection is closed. An idle one uses 50 KiB."""
 
 
 _log = Logger()
 
 
-class Door(Protocol):
-    """Where clients come in."""
+class Listener(Protocol):
+    """The gateway's listening socket."""
 
     def close(self) -> Deferred[None]:
-        """Let nobody in any more; whoever is in may stay."""
+        """Stop accepting connections. Existing connections stay open."""
 
 
-OpenDoor = Callable[[Callable[[str, Identity | None], Connection]], Door]
-"""Begins to listen, with what makes a connection of a client's HOST:PORT and certificate.
+Listen = Callable[[Callable[[str, Identity | None], Connection]], Listener]
+"""Starts listening, given a factory that makes a connection from a client's HOST:PORT and identity.
 
-:raises Unavailable: where the port cannot be taken."""
+:raises Unavailable: if the port cannot be bound.
+"""
 
 
 class Gateway:
-    """:class:`filegrid.service.node.Node`.
+    """The gateway as a :class:`filegrid.service.node.Node`.
 
-    :param client: with a gateway's certificate; closed when the gateway stops.
+    :param client: a client with a gateway certificate. It is closed when the gateway stops.
     :param hosts: the host names in that certificate.
     """
 
-    def __init__(
-        self, client: GridClient, open_door: OpenDoor, hosts: Collection[str] = ()
-    ) -> None:
+    def __init__(self, client: GridClient, listen: Listen, hosts: Collection[str] = ()) -> None:
         self.renew = client.renew_certificate
         self._client = client
         self._runtime = client.runtime
-        self._open_door = open_door
-        self._door: Door | None = None
+        self._listen = listen
+        self._listener: Listener | None = None
         self._connections: dict[Connection, None] = {}
         client.limit_spool(UPLOADS_BYTES)
         self._callers = Callers(client)
         latencies = Latencies(self._runtime.clock.seconds)
-        self._web = Web(client, self._callers, latencies)
-        self._s3 = latencies.measured("s3", S3(client, self._callers, hosts))
+        self._web = WebRouter(client, self._callers, latencies)
+        self._s3 = latencies.measured("s3", S3Router(client, self._callers, hosts))
 
     async def start(self) -> None:
-        self._door = self._open_door(self._connect)
+        self._listener = self._listen(self._connect)
         self._web.start()
 
     async def stop(self) -> None:
-        """Answer what is under way, as far as that is soon done, and take leave of the grid."""
-        if self._door is not None:
-            await self._door.close()
+        """Stop accepting requests, give those in flight a grace period, and close the grid
+        clients.
+        """
+        if self._listener is not None:
+            await self._listener.close()
         await self._web.stop()
         for connection in list(self._connections):
             connection.stop()
@@ -97,31 +101,37 @@ class Gateway:
             await self._runtime.sleep(0.05)
         for connection in list(self._connections):
             connection.abort()
-        try:  # what is cancelled may have its own way to the end
-            await shielded(self._leave()).addTimeout(LEAVE_SECONDS, self._runtime.clock)
+        try:  # shielded, because cancelled work may take its own time to end
+            await shielded(self._close_clients()).addTimeout(CLOSE_SECONDS, self._runtime.clock)
         except TimeoutError:
-            _log.warn("the grid lets nobody go; stopped without taking leave")
+            _log.warn("could not close the grid sessions in time; stopping anyway")
 
-    async def _leave(self) -> None:
+    async def _close_clients(self) -> None:
         await self._callers.close()
         await self._client.close()
 
     async def answer(self, request: Request) -> Answer:
-        """S3's clients sign what they ask; all else is plain HTTPS.
+        """Route a signed request to the S3 API, and any other to plain HTTPS.
 
-        :raises HttpError, GridError: why there is no better answer.
+        :raises HttpError, GridError: if the request fails.
         """
         if not is_signed(request):
             return await self._web.answer(request)
         answer = await self._s3(request)
-        if (trace := current()) is not None:  # which its clients show with errors
+        if (trace := current()) is not None:  # S3 clients show this id with errors
             answer = replace(answer, headers=[*answer.headers, ("x-amz-request-id", trace.name)])
         return answer
 
     def _connect(self, peer: str, identity: Identity | None) -> Connection:
-        """:raises Busy: where there is no room, and all others are at work."""
+        """Create the connection for a new client.
+
+        :raises Busy: if the connection limit is reached and no connection is idle.
+        """
         if len(self._connections) >= MAX_CONNECTIONS and not make_room(self._connections):
-            raise Busy(f"{MAX_CONNECTIONS} requests are under way", advice="run more gateways")
+            raise Busy(
+                f"the gateway has reached its limit of {MAX_CONNECTIONS} active connections",
+                advice="run more gateways",
+            )
         runtime = self._runtime
         connection = Connection(
             self.answer,
@@ -141,14 +151,13 @@ class Gateway:
 
 
 def told(request: Request) -> str:
-    """What the log may have of a request. Links that open something have their secret in the path,
-    or in the query."""
+    """Describe a request for the log, omitting the secrets in share links and presigned URLs."""
     is_file = is_signed(request) or request.path.startswith(b"/files/")
     path = request.path if is_file else b"/" + request.path[1:].partition(b"/")[0]
     return f"{request.method} {path.decode('latin-1')}"
 
 
 def is_signed(request: Request) -> bool:
-    """Whether it has a signature of AWS, in a header or, as links do, in its query."""
-    said = request.headers.get("authorization") or ""
-    return said.startswith("AWS") or _IN_QUERY.search(request.query) is not None
+    """Return whether a request has an AWS signature, in a header or in its query."""
+    authorization = request.headers.get("authorization") or ""
+    return authorization.startswith("AWS") or _IN_QUERY.search(request.query) is not None

@@ -1,4 +1,4 @@
-"""``/share/TOKEN/...``: a file or folder for whoever has its link, and nothing else.
+"""Serve share links at ``/share/TOKEN/...``. A link gives access to one file or folder only.
 
 ===========================  =====================================================================
 GET, HEAD a file             as below ``/files``
@@ -7,7 +7,7 @@ PUT a name in a folder       adds a file, where the link is for that. One that i
                              stays, and the new one gets another name
 ===========================  =====================================================================
 
-The heads decide what a link opens. Whoever has it learns no path of the grid, and nobody's name.
+The heads enforce a link's permissions. Responses never reveal grid paths or user names.
 """
 
 from __future__ import annotations
@@ -34,57 +34,63 @@ from filegrid.http.statuses import status_of
 from filegrid.model import UPLOADS, join_path, split_path
 
 _STEM_BYTES = 230
-"""Of a name to which a number comes, and a type of up to `_TYPE_BYTES`: names have 255 at most."""
+"""The maximum length of a name's stem, so that a number and an extension fit into 255 bytes."""
 
-_TYPE_BYTES = 10
+_EXTENSION_BYTES = 10
 
-_COUNTED = 9
-"""Files of one name that are numbered; more get a random one."""
+_MAX_NUMBERED = 9
+"""The highest number appended to a duplicate name. Further duplicates get a random suffix."""
 
-_OWN = [
-    ("Referrer-Policy", "no-referrer"),  # the address is the key
+_HEADERS = [
+    ("Referrer-Policy", "no-referrer"),  # the URL is the secret
     ("X-Robots-Tag", "noindex"),
-    ("Cache-Control", "private, no-cache"),  # a link that was removed is to open nothing
+    ("Cache-Control", "private, no-cache"),  # a removed link must stop working
 ]
 
-_WORDS = {
-    400: "no file can have such a name",
-    404: "nothing is here any more; ask whoever gave you the link",
-    410: "it was changed meanwhile; begin again",
-    503: "the files cannot be reached just now; try again soon",
-    504: "the files cannot be reached just now; try again soon",
-    507: "there is no room for it; tell whoever gave you the link",
+_MESSAGES = {
+    400: "the file name is not valid",
+    404: "this link or file is no longer available; ask the sender for a new link",
+    410: "the file was changed during the transfer; try again",
+    503: "the files are temporarily unavailable; try again soon",
+    504: "the files are temporarily unavailable; try again soon",
+    507: "there is not enough space for the file; contact the sender of the link",
 }
 
 
-class Shares:
-    """:param client: the gateway's own."""
+class ShareLinks:
+    """The request handler for ``/share``.
+
+    :param client: the gateway's own client.
+    """
 
     def __init__(self, client: GridClient) -> None:
         self._client = client
 
     async def answer(self, request: Request) -> Answer:
-        """:raises HttpError: why it is not done, in words that tell nothing of the grid."""
+        """Handle a request for a share link.
+
+        :raises HttpError: if the request fails. The message reveals nothing about the grid.
+        """
         token, _, rest = request.path.removeprefix(b"/share/").partition(b"/")
         client = self._client.acting_for(encode_link(token.decode("latin-1")))
         try:
             (share,) = await client.shares()
             names = split_path(path_of(b"/" + rest))
             if not share.path:
-                raise NoSuchPath("it is in the trash")
+                raise NoSuchPath("the shared item is in the trash")
             if share.level == "add":
-                answer = await _take(client, share, request, names)
+                answer = await _receive(client, share, request, names)
             else:
                 answer = await _send(client, share, request, names)
         except GridError as error:
             answer = _failed(request, error)
-        return replace(answer, headers=[*answer.headers, *_OWN])
+        return replace(answer, headers=[*answer.headers, *_HEADERS])
 
 
 async def _send(client: GridClient, share: Share, request: Request, names: Sequence[str]) -> Answer:
     if request.method not in ("GET", "HEAD"):
         methods = [("Allow", "GET, HEAD")]
-        raise HttpError(405, "this link is for reading; ask for one to add files", methods)
+        raise HttpError(405, "this link is read-only; ask the sender for an upload link", methods)
     path = share.path
     if share.kind == "folder":
         path = join_path([*split_path(path), *names])
@@ -107,19 +113,27 @@ async def _send(client: GridClient, share: Share, request: Request, names: Seque
     return Answer(headers=share_pages.HEADERS, body=page)
 
 
-async def _take(client: GridClient, share: Share, request: Request, names: Sequence[str]) -> Answer:
-    """A new file, beside what is there."""
+async def _receive(
+    client: GridClient, share: Share, request: Request, names: Sequence[str]
+) -> Answer:
+    """Handle an upload link: show its form, or store a file under a name that is not in use."""
     if request.method in ("GET", "HEAD") and not names:
         if options.parameters(request, "archive", ignore_unknown=True):
             raise HttpError(405, "this link is for adding files only", [("Allow", "PUT")])
-        folder = await client.stat(share.path)  # or its maker may add nothing any more
+        folder = await client.stat(share.path)  # fails if the link's creator lost access
         return Answer(headers=share_pages.HEADERS, body=share_pages.upload_page(folder.name))
     if request.method != "PUT":
-        raise HttpError(405, "this link is to add files, by PUT", [("Allow", "GET, HEAD, PUT")])
+        raise HttpError(
+            405, "this link only accepts uploads with PUT", [("Allow", "GET, HEAD, PUT")]
+        )
     if len(names) != 1 or request.path.endswith(b"/"):
-        raise HttpError(400, "put a file, by its name: end the address with / and curl adds it")
-    if names[0] == UPLOADS:  # a file there would keep all others from uploading large ones
-        raise HttpError(400, _WORDS[400])
+        raise HttpError(
+            400,
+            "the URL must end with a file name; with 'curl -T', end it with / and curl adds the "
+            "name",
+        )
+    if names[0] == UPLOADS:  # a file with this name would block all multipart uploads
+        raise HttpError(400, _MESSAGES[400])
     options.parameters(request)
     options.check_write(request.headers)
     # If-None-Match is always met, because the file gets a name that is free.
@@ -151,21 +165,21 @@ def _within(folder: str, name: str) -> str:
 
 
 def _names(name: str) -> Iterator[str]:
-    """For one file after the other, until one is free; a random one always is."""
+    """Yield candidate names for an upload: the original, then numbered ones, then random ones."""
     yield name
     stem, dot, kind = name.rpartition(".")
-    if not stem or len(kind.encode()) > _TYPE_BYTES:
+    if not stem or len(kind.encode()) > _EXTENSION_BYTES:
         stem, dot, kind = name, "", ""
     stem = stem.encode()[:_STEM_BYTES].decode(errors="ignore")
-    for count in range(2, _COUNTED + 1):
+    for count in range(2, _MAX_NUMBERED + 1):
         yield f"{stem} ({count}){dot}{kind}"
     while True:
         yield f"{stem} ({secrets.token_hex(4)}){dot}{kind}"
 
 
 def _failed(request: Request, error: GridError) -> Answer:
-    """What a stranger is told."""
+    """Report a grid error to an anonymous user, without details about the grid."""
     status = 404 if isinstance(error, NotPermitted) else status_of(error)
     if status == 404 and "text/html" in (request.headers.get("accept") or ""):
         return Answer(status=404, headers=share_pages.HEADERS, body=share_pages.expired_page())
-    raise HttpError(status, _WORDS.get(status, "it could not be done"), _OWN) from error
+    raise HttpError(status, _MESSAGES.get(status, "the request failed"), _HEADERS) from error

@@ -1,4 +1,4 @@
-"""How the grid is, asked once for all who want to know it at the same time."""
+"""Fetch the grid's status, coalescing concurrent callers into one request."""
 
 from __future__ import annotations
 
@@ -12,28 +12,33 @@ from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
 
 FRESH_SECONDS = 1.0
-"""For which an answer serves: scrapers and balancers come every few seconds, from many sides."""
+"""How long a status is reused. Many scrapers and load balancers poll every few seconds."""
 
-ASK_SECONDS = 4.0
-"""For an answer of the heads: Prometheus gives up after 10 s."""
+STATUS_TIMEOUT_SECONDS = 4.0
+"""The timeout for a response from the heads. Prometheus times out after 10 s."""
 
 
-class Glance:
-    """:param client: the gateway's own: its links tell most while no head leads.
-    :ivar answer_seconds: how long the heads took for what is known.
+class StatusPoller:
+    """A briefly cached source of the grid's status.
+
+    :param client: the gateway's own client, whose connections give the most information if there is
+        no leader.
+    :ivar answer_seconds: how long the last status request took.
     """
 
     def __init__(self, client: GridClient) -> None:
         self._client = client
         self._clock = client.runtime.clock
-        self._asking = Tasks("asking how the grid is")
+        self._asking = Tasks("fetching the grid's status")
         self._waiting: list[Deferred[None]] = []
         self._status: dict[str, Any] | None = None
         self._answered_at = -math.inf
         self.answer_seconds = 0.0
 
     async def status(self) -> dict[str, Any] | None:
-        """As :meth:`.GridClient.status`, of a moment ago; None where no head answers soon."""
+        """Return a recent result of :meth:`.GridClient.status`, or None if no head responds in
+        time.
+        """
         if self._clock.seconds() - self._answered_at > FRESH_SECONDS:
             answered: Deferred[None] = Deferred()
             self._waiting.append(answered)
@@ -53,7 +58,7 @@ class Glance:
         asked_at = self._clock.seconds()
         try:
             asking = Deferred.fromCoroutine(self._client.status())
-            self._status = await asking.addTimeout(ASK_SECONDS, self._clock)
+            self._status = await asking.addTimeout(STATUS_TIMEOUT_SECONDS, self._clock)
         except (GridError, TimeoutError):
             self._status = None
         finally:
@@ -61,5 +66,5 @@ class Glance:
             self.answer_seconds = self._answered_at - asked_at
             waiting, self._waiting = self._waiting, []
             for answered in waiting:
-                if not answered.called:  # by being cancelled, as whoever waited has gone
+                if not answered.called:  # the caller may have cancelled the wait
                     answered.callback(None)

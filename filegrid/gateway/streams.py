@@ -1,4 +1,4 @@
-"""Contents of files as bodies of answers: verified, and a bounded part of them in memory."""
+"""Stream verified file contents as response bodies, with bounded memory."""
 
 from __future__ import annotations
 
@@ -9,28 +9,31 @@ from filegrid.http.messages import Pieces
 from filegrid.runtime import Bytes
 
 WHOLE_BYTES = 256 * 1024
-"""Up to this, a part of a file is read before its answer begins, and sent in one go."""
+"""A range up to this size is read completely before the response starts, and is sent in one
+piece.
+"""
 
 AHEAD_BYTES = 2 * 1024 * 1024
-"""Read ahead of a client, who may be slow, for each download; half as much again is on its way."""
+"""The read-ahead of a download to a slow client. Half as much again may be in flight."""
 
-MOST_AHEAD_BYTES = 8 * 1024 * 1024
-"""Likewise, of a client who is quick: to read four times as much at once costs a quarter less of
-the processor, and there can be no more than some dozens of them at a time."""
+MAX_AHEAD_BYTES = 8 * 1024 * 1024
+"""The maximum read-ahead for a fast client. Reading four times as much at once saves a quarter of
+the CPU time, and only a few dozen clients can be this fast at once.
+"""
 
 QUICK_SECONDS = 0.25
-"""In which such a client takes what was read at once."""
+"""A client counts as fast if it consumes a batch within this time."""
 
 
 async def body_of(content: Content, start: int, end: int) -> Bytes | Pieces:
-    """The bytes of a file from `start` to before `end`.
+    """Return a response body for the bytes of a file from `start` up to `end`.
 
-    The first of them are there when this returns: an answer that has begun could not say any more
-    that they cannot be read.
+    The first bytes are read before returning, because a read error can no longer change the status
+    once the response has started.
     """
     if end - start <= WHOLE_BYTES:
         return await content.pread(start, end - start)
-    stream = Stream(content, start, end)
+    stream = FileStream(content, start, end)
     try:
         await stream.begin()
     except Exception:
@@ -39,25 +42,29 @@ async def body_of(content: Content, start: int, end: int) -> Bytes | Pieces:
     return stream
 
 
-class Stream:
-    """Part of a file, piece by piece. No generator: one that was never begun would not close its
-    reader."""
+class FileStream:
+    """An async iterator over a range of a file.
+
+    It is not a generator, because a generator that never started would not close its reader.
+    """
 
     def __init__(self, content: Content, start: int, end: int) -> None:
         self._reader = content.reader(start, end - start, ahead_bytes=AHEAD_BYTES)
-        self._pieces: list[memoryview] = []  # the next one last
+        self._pieces: list[memoryview] = []  # in reverse order
         self._clock = content.clock
         self._begun_at = -math.inf
 
     async def begin(self) -> None:
-        """Return once there are bytes, or it is clear that there are none."""
+        """Read the next batch, which is empty at the end, and adapt the read-ahead to the client's
+        speed.
+        """
         began_at, self._begun_at = self._begun_at, self._clock.seconds()
         is_quick = self._begun_at - began_at < QUICK_SECONDS
         ahead_bytes = 2 * self._reader.ahead_bytes if is_quick else AHEAD_BYTES
-        self._reader.ahead_bytes = min(ahead_bytes, MOST_AHEAD_BYTES)
+        self._reader.ahead_bytes = min(ahead_bytes, MAX_AHEAD_BYTES)
         self._pieces = (await self._reader.batch())[::-1]
 
-    def __aiter__(self) -> Stream:
+    def __aiter__(self) -> FileStream:
         return self
 
     async def __anext__(self) -> memoryview:

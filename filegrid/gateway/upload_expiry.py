@@ -1,5 +1,7 @@
-"""Uploads in parts that nobody has completed yet, over S3 or in the page: where they begin, and how
-those end that nobody will complete. See :mod:`filegrid.gateway.s3.upload_folders`."""
+"""Create, finish and expire the folders of multipart uploads, from S3 or the web page.
+
+See :mod:`filegrid.gateway.s3.upload_folders`.
+"""
 
 from __future__ import annotations
 
@@ -9,36 +11,38 @@ from contextlib import suppress
 
 from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
-from filegrid.gateway.s3.object_store import parent_of, tidy
+from filegrid.gateway.s3.object_store import parent_of, prune_folders
 from filegrid.gateway.s3.upload_folders import at_depth, depths
 from filegrid.levels import Level
 
 KEEP_SECONDS = 7 * 24 * 3600
-"""An upload that is not complete by then is given back."""
+"""The age at which an incomplete upload expires."""
 
-LOOK_SECONDS = 3600
-"""Between two looks for them: each costs somebody a moment."""
+SCAN_SECONDS = 3600
+"""The interval between scans for expired uploads. Each scan briefly delays one request."""
 
 EXPIRED_PER_UPLOAD = 16
 """How many of the oldest uploads are checked for expiry when a new one is created. Checking all
 would make each creation as slow as there are open uploads."""
 
 MAX_KNOWN = 10_000
-"""Callers and folders at the top, of which it is known when somebody looked there."""
+"""The maximum number of remembered scan times, one per caller and top-level folder."""
 
 _BEGUN = re.compile(r"(?:[0-9]{1,4}-)?([0-9a-f]{8})")
-"""In the name of an upload's folder, behind its depth."""
+"""Matches the creation time in the name of an upload's folder, after the depth."""
 
 
 async def begin_upload(
     client: GridClient, path: str, tag: str, make: Callable[[str], Awaitable[object]]
 ) -> str:
-    """Make the folder of an upload as high up as whoever asks may write: where others pass, who
-    give it back if it is forgotten.
+    """Create an upload's folder in the highest folder that the caller may write to, and return its
+    path.
 
-    :param path: of the file that is uploaded.
-    :param tag: 16 hexadecimal digits that tell it from others.
-    :param make: makes a folder, and those above it.
+    A high folder is scanned by more callers, so an abandoned upload is more likely to be expired.
+
+    :param path: the path of the uploaded file.
+    :param tag: 16 hexadecimal digits that identify the upload.
+    :param make: creates a folder and its missing parents.
     """
     now = client.runtime.wall_seconds()
     possible = depths(path)
@@ -46,7 +50,7 @@ async def begin_upload(
         place = at_depth(path, depth)
         folder = f"{place}/{depth}-{int(now):08x}{tag}"
         try:
-            await give_back(client, place, EXPIRED_PER_UPLOAD)
+            await expire_uploads(client, place, EXPIRED_PER_UPLOAD)
             await make(folder)
             break
         except NotPermitted:
@@ -76,33 +80,32 @@ async def finish_upload(
     return stat
 
 
-async def give_back(client: GridClient, place: str, limit: int | None = None) -> bool:
-    """Remove the uploads in `place` that began too long ago.
+async def expire_uploads(client: GridClient, place: str, limit: int | None = None) -> bool:
+    """Remove the expired uploads in the uploads folder `place`.
 
-    Two clocks have to say so, as one alone may be wrong (R9), of when an upload began and of what
-    time it is now: that of the head that leads, and that of the gateway, or of whoever runs the
-    page on his own machine.
+    One clock may be wrong (R9), so the leader's clock and the local clock must agree that an upload
+    has expired. Both are used for its start time and for the current time.
 
-    :param limit: how many of the oldest uploads to check; None for all.
-    :returns: whether the client may see what is there.
+    :param limit: how many of the oldest uploads to check, or None for all.
+    :returns: whether the client may list the folder.
     """
     latest = client.runtime.wall_seconds() - KEEP_SECONDS
     try:
-        there = await _oldest(client, place, limit)
+        uploads = await _oldest(client, place, limit)
     except NoSuchPath:
         return True
     except NotPermitted:
         return False
-    old = [one for one in there if one.is_folder and _began_at(one) < latest]
+    old = [one for one in uploads if one.is_folder and _began_at(one) < latest]
     if old:
         latest = min(latest, await client.head_time() - KEEP_SECONDS)
         for one in old:
             if _began_at(one) < latest:
                 with suppress(NoSuchPath, NotPermitted):  # it may be another user's
                     await client.remove(one.path, recursive=True, now=True)
-        with suppress(GridError):  # there are others
+        with suppress(GridError):  # fails if other uploads remain
             await client.remove(place, now=True)
-            await tidy(client, parent_of(place))
+            await prune_folders(client, parent_of(place))
     return True
 
 
@@ -114,24 +117,27 @@ async def _oldest(client: GridClient, place: str, limit: int | None) -> list[Sta
 
 
 def _began_at(upload: Stat) -> float:
-    """By the later of two clocks: that of a head, and that in the name of the upload's folder."""
+    """Return an upload's start time: the later of the head's timestamp and the one in the folder's
+    name.
+    """
     found = _BEGUN.match(upload.name)
     return max(upload.mtime, int(found[1], 16) if found else 0.0)
 
 
-class Expiry:
-    """Gives back what nobody completes, while the folder at the top in which it lies is in use: a
-    gateway has no rights of its own, so it is done with those of whoever asks for something there.
+class UploadExpiry:
+    """Expires abandoned uploads as a side effect of requests to the same top-level folder.
+
+    A gateway has no permissions of its own, so it uses those of the caller.
     """
 
     def __init__(self) -> None:
         self._next: dict[tuple[GridClient, str], float] = {}
 
-    async def look(self, client: GridClient, path: str) -> None:
-        """Every :data:`LOOK_SECONDS` for each caller in each folder at the top, on the way to what
-        he asks for: his uploads lie as high up there as he may write.
+    async def scan(self, client: GridClient, path: str) -> None:
+        """Expire the uploads along `path`, at most once per :data:`SCAN_SECONDS`, caller and
+        top-level folder.
 
-        :param path: of a file, or of a folder with a slash behind it.
+        :param path: the path of a file, or of a folder with a trailing slash.
         """
         now = client.runtime.clock.seconds()
         known = client, path[: path.find("/", 1) + 1]
@@ -139,10 +145,10 @@ class Expiry:
             return
         if len(self._next) >= MAX_KNOWN:
             self._next.clear()
-        self._next[known] = now + LOOK_SECONDS
-        has_looked = False
-        with suppress(GridError):  # what was asked for has to be done all the same
+        self._next[known] = now + SCAN_SECONDS
+        has_scanned = False
+        with suppress(GridError):  # a failed scan must not fail the request
             for depth in depths(path):
-                has_looked |= await give_back(client, at_depth(path, depth))
-        if not has_looked:
-            self._next.pop(known, None)  # it may see more on another way
+                has_scanned |= await expire_uploads(client, at_depth(path, depth))
+        if not has_scanned:
+            self._next.pop(known, None)  # the caller may have access along another path

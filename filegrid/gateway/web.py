@@ -1,8 +1,8 @@
-"""Plain HTTPS: which path is whose.
+"""Route plain HTTPS requests by the first segment of their path.
 
-``/files/PATH`` are the files, and ``/metrics`` is for Prometheus; ``/health/live`` and
-``/health/ready`` are for balancers, which need no key for them. ``/`` is the page for people, and
-below ``/page/`` what it consists of; ``/share/...`` are links for people without an account.
+``/files/PATH`` serves files, and ``/metrics`` serves Prometheus. ``/health/live`` and
+``/health/ready`` are for load balancers and need no credentials. ``/`` is the web page, with its
+assets and API below ``/page/``. ``/share/...`` serves share links.
 """
 
 from __future__ import annotations
@@ -16,27 +16,27 @@ from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.metrics import MetricsEndpoint
 from filegrid.gateway.page.router import PageRouter
 from filegrid.gateway.page.sessions import Sessions
-from filegrid.gateway.shares import Shares
-from filegrid.gateway.status_request import Glance
+from filegrid.gateway.shares import ShareLinks
+from filegrid.gateway.status_request import StatusPoller
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 
 
-class Web:
-    """Answers what is no request of S3.
+class WebRouter:
+    """The router for all requests other than S3.
 
-    :param client: the gateway's own.
+    :param client: the gateway's own client.
     """
 
     def __init__(self, client: GridClient, callers: Callers, latencies: Latencies) -> None:
-        self._glance = Glance(client)
+        self._glance = StatusPoller(client)
         files = FilesApi(callers.client_for)
         self._page = PageRouter(client, Sessions(client, callers), self._glance, latencies)
         page = latencies.measured("page", self._page.answer)
-        self._doors: Mapping[bytes, Handler] = {
+        self._routes: Mapping[bytes, Handler] = {
             b"": page,
             b"page": page,
             b"files": latencies.measured("files", files.answer),
-            b"share": latencies.measured("share", Shares(client).answer),
+            b"share": latencies.measured("share", ShareLinks(client).answer),
             b"health": self._health,
             b"metrics": MetricsEndpoint(client, callers, latencies, self._glance).answer,
         }
@@ -45,22 +45,25 @@ class Web:
         self._page.lookout.start()
 
     async def stop(self) -> None:
-        """End what would go on for as long as somebody looks."""
+        """Stop polling the status, and end the event streams of open pages."""
         await self._page.lookout.stop()
         await self._glance.stop()
 
     async def answer(self, request: Request) -> Answer:
-        """:raises HttpError, GridError: what is wrong with the request, or the grid."""
+        """Pass a request to the handler for its path.
+
+        :raises HttpError, GridError: if the request fails.
+        """
         first = request.path[1:].partition(b"/")[0]
-        door = self._doors.get(first)
-        if door is None:
-            raise HttpError(404, "nothing is here; files are below /files/")
-        return await door(request)
+        handler = self._routes.get(first)
+        if handler is None:
+            raise HttpError(404, "not found; files are below /files/")
+        return await handler(request)
 
     async def _health(self, request: Request) -> Answer:
         if request.path == b"/health/ready":
             if not await self._glance.has_leader():
                 raise HttpError(503, "the grid has no leader, or it cannot be reached")
         elif request.path != b"/health/live":
-            raise HttpError(404, "there are /health/live and /health/ready")
+            raise HttpError(404, "not found; use /health/live or /health/ready")
         return Answer(headers=[("Content-Type", "text/plain; charset=utf-8")], body=b"ok\n")

@@ -1,1 +1,1 @@
-"""HTTP/1.1 as a server speaks it: for gateways, and for whoever watches a node."""
+"""An HTTP/1.1 server, used by gateways and by the monitoring endpoint of each node."""

@@ -13,7 +13,7 @@ from filegrid.gateway.files import path_of
 from filegrid.gateway.s3 import xml_documents
 from filegrid.gateway.s3.chunked import ChunkedBody
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.signature import Chain, read_claim
+from filegrid.gateway.s3.signature import SignatureChain, read_claim
 from filegrid.gateway.s3.target import read_target
 from filegrid.http.messages import HttpError, Request
 from filegrid.http.parser import END, Head, Parser, read_head
@@ -81,7 +81,7 @@ def signature(data: bytes) -> None:
             raise AssertionError("a forged signature was accepted")
 
 
-class _AnySignature(Chain):
+class _AnySignature(SignatureChain):
     """Accepts every signature, so that inputs reach the code behind the check."""
 
     def _check(self, kind: str, digests: str, signature: str) -> None:
@@ -94,7 +94,7 @@ def chunked(data: bytes) -> None:
         assert _decoded([data], chain) == _decoded(_split(data), chain)
 
 
-def _decoded(pieces: Sequence[bytes], chain: Chain | None) -> object:
+def _decoded(pieces: Sequence[bytes], chain: SignatureChain | None) -> object:
     body, content = ChunkedBody(chain, trailer=True), bytearray()
     try:
         for piece in pieces:

@@ -19,7 +19,7 @@ from filegrid.gateway.page.json_api import (
     read_strings,
     text_in,
 )
-from filegrid.gateway.upload_expiry import Expiry
+from filegrid.gateway.upload_expiry import UploadExpiry
 from filegrid.http.messages import Answer, Handler, Request
 from filegrid.model import UPLOADS
 
@@ -38,7 +38,7 @@ class FoldersApi:
 
     def __init__(self, client_for: ClientFor) -> None:
         self._client_for = client_for
-        self._expiry = Expiry()
+        self._expiry = UploadExpiry()
         self.handlers: Mapping[tuple[str, str], Handler] = {
             ("GET", "list"): self._list,
             ("GET", "about"): self._describe,

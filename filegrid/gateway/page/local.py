@@ -13,7 +13,7 @@ from filegrid.client import GridClient
 from filegrid.errors import Unavailable
 from filegrid.gateway.page.local_user import LocalUser
 from filegrid.gateway.page.router import PageRouter
-from filegrid.gateway.status_request import Glance
+from filegrid.gateway.status_request import StatusPoller
 from filegrid.http.connection import Connection
 from filegrid.net.pki.authority import Authority
 
@@ -34,7 +34,7 @@ class LocalPage(Factory):
         self._client = client
         self._authority = authority
         self._gateway = gateway
-        self._glance = Glance(client)
+        self._glance = StatusPoller(client)
         self._connections: set[Connection] = set()
 
     async def start(self, reactor: Any, port: int) -> str:

@@ -23,7 +23,7 @@ from filegrid.gateway.page.operations import OperatorApi
 from filegrid.gateway.page.sessions import User, Users
 from filegrid.gateway.page.status_cache import StatusCache
 from filegrid.gateway.page.uploads import UploadsApi
-from filegrid.gateway.status_request import Glance
+from filegrid.gateway.status_request import StatusPoller
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 from filegrid.net.pki.authority import Authority
 
@@ -46,7 +46,7 @@ class PageRouter:
         self,
         client: GridClient,
         users: Users,
-        glance: Glance,
+        glance: StatusPoller,
         latencies: Latencies | None = None,
         authority: Authority | None = None,
         gateway: str = "",

@@ -17,7 +17,7 @@ from filegrid.errors import GridError
 from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.page.charts import Point, buckets, latency_quantile, point
 from filegrid.gateway.page.free_space import free_space
-from filegrid.gateway.status_request import ASK_SECONDS, Glance
+from filegrid.gateway.status_request import STATUS_TIMEOUT_SECONDS, StatusPoller
 from filegrid.http.messages import HttpError
 from filegrid.net.tasks import Loop, Tasks
 
@@ -58,7 +58,7 @@ class StatusCache:
     """
 
     def __init__(
-        self, client: GridClient, glance: Glance, latencies: Latencies | None = None
+        self, client: GridClient, glance: StatusPoller, latencies: Latencies | None = None
     ) -> None:
         self._client = client
         self._glance = glance
@@ -124,7 +124,7 @@ class StatusCache:
             return
         asking = Deferred.fromCoroutine(self._client.events())
         try:
-            found = await asking.addTimeout(ASK_SECONDS, self._runtime.clock)
+            found = await asking.addTimeout(STATUS_TIMEOUT_SECONDS, self._runtime.clock)
         except (GridError, TimeoutError):
             return  # the next poll retries
         self._fingerprint, self._events_at = fingerprint, now + EVENTS_SECONDS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from filegrid.client import Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.s3.call import S3Call, iso, xml
-from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.errors import S3Error, not_implemented
 from filegrid.gateway.s3.target import encoded
 from filegrid.gateway.s3.xml_documents import parse
 from filegrid.http.messages import Answer
@@ -74,7 +74,7 @@ async def create_bucket(call: S3Call) -> Answer:
         for element in parse(data, "CreateBucketConfiguration"):
             is_empty = len(element) == 0 and not (element.text or "").strip()
             if element.tag != "LocationConstraint" and not is_empty:
-                raise not_there(f"CreateBucket with the element {element.tag[:60]}")
+                raise not_implemented(f"CreateBucket with the element {element.tag[:60]}")
     try:
         await call.client.mkdir(call.bucket)
     except AlreadyExists:

@@ -10,7 +10,7 @@ from typing import Any, TypeAlias
 from twisted.internet.defer import Deferred
 
 from filegrid.client import GridClient
-from filegrid.gateway.s3.request_body import Incoming
+from filegrid.gateway.s3.request_body import RequestBody
 from filegrid.gateway.s3.target import Target, bucket_path, key_path
 from filegrid.gateway.s3.xml_documents import Value, document
 from filegrid.http.messages import Answer, Request
@@ -28,7 +28,7 @@ class S3Call:
     target: Target
     region: str
     client: GridClient
-    incoming: Incoming
+    incoming: RequestBody
 
     @property
     def bucket(self) -> str:

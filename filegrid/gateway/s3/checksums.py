@@ -14,7 +14,7 @@ from typing import Protocol
 
 from awscrt import checksums as crt
 
-from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.errors import S3Error, not_implemented
 from filegrid.http.messages import Headers
 from filegrid.runtime import Bytes
 
@@ -75,7 +75,7 @@ def new_hasher(name: str) -> Hasher:
     :raises S3Error: if the algorithm is not supported.
     """
     if name not in ALGORITHMS:
-        raise not_there(f"the checksum {name[:40].upper()}")
+        raise not_implemented(f"the checksum {name[:40].upper()}")
     return ALGORITHMS[name]()
 
 

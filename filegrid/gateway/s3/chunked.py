@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from hashlib import sha256
 
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.signature import Chain
+from filegrid.gateway.s3.signature import SignatureChain
 from filegrid.runtime import Bytes
 
 MAX_LINE_BYTES = 1024
@@ -34,7 +34,7 @@ class ChunkedBody:
     :ivar is_whole: whether the end of the body has been decoded.
     """
 
-    def __init__(self, chain: Chain | None, *, trailer: bool) -> None:
+    def __init__(self, chain: SignatureChain | None, *, trailer: bool) -> None:
         self.fields: dict[str, str] = {}
         self.is_whole = False
         self._chain = chain

@@ -27,7 +27,7 @@ from filegrid.gateway.s3.checksums import (
 from filegrid.gateway.s3.copy_sources import CopiedRange, materialize, size_of, whole_source
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.long_requests import answer_when_done
-from filegrid.gateway.s3.object_store import in_folder, parent_of, tidy_if_allowed
+from filegrid.gateway.s3.object_store import in_folder, parent_of, try_prune_folders
 from filegrid.gateway.s3.objects import may_replace
 from filegrid.gateway.s3.parts import MAX_PARTS, even_chunk_bytes
 from filegrid.gateway.s3.properties import Sums, etag_of
@@ -131,7 +131,7 @@ async def _complete(
             await find_upload(call)  # raises if the upload was aborted meanwhile
             raise
         stat = done
-    await tidy_if_allowed(client, parent_of(upload.path))
+    await try_prune_folders(client, parent_of(upload.path))
     return _result(call, stat)
 
 

@@ -18,9 +18,9 @@ from filegrid.client import GridClient, Stat
 from filegrid.errors import AlreadyExists, NoSuchPath
 from filegrid.gateway.conditions import Span
 from filegrid.gateway.s3.object_store import parent_of
-from filegrid.gateway.s3.properties import OURS, Sums
+from filegrid.gateway.s3.properties import S3_PREFIX, Sums
 
-RANGE = f"{OURS}range"
+RANGE = f"{S3_PREFIX}range"
 """The metadata key of a copied part, whose file is empty. It holds the snapshot's name and the
 range.
 """

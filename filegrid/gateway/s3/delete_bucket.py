@@ -1,4 +1,4 @@
-"""The end of a bucket, once no object is left in it."""
+"""The DeleteBucket operation."""
 
 from __future__ import annotations
 
@@ -14,23 +14,28 @@ from filegrid.http.messages import Answer
 
 
 async def delete_bucket(call: S3Call) -> Answer:
-    """Where no key is in it. Uploads that were never completed go with it, and so do folders that
-    are no keys, however many: whoever removed all keys does not see them."""
+    """Delete a bucket that has no keys.
+
+    Incomplete uploads and folders that are not keys are deleted with it, because S3 clients do not
+    see them as objects.
+    """
     if (await read_page(call, "", 1)).count:
         details = {"BucketName": call.target.bucket}
-        raise S3Error("BucketNotEmpty", "there are objects in this bucket", details)
-    # An object that comes meanwhile is kept, and the bucket with it.
+        raise S3Error("BucketNotEmpty", "the bucket is not empty", details)
+    # If an object is stored concurrently, the removal fails and both are kept.
     remove = partial(call.client.remove, call.bucket, recursive=True, if_no_files=True)
     try:
         await remove()
-    except FolderNotEmpty:  # and whoever may not remove it was told so
-        await _give_up_uploads(call)
+    except FolderNotEmpty:  # the permission check has passed by now
+        await _abort_uploads(call)
         await remove()
     return Answer(status=204)
 
 
-async def _give_up_uploads(call: S3Call) -> None:
-    """They lie in any folder of the bucket, as the rights of whoever began them were."""
+async def _abort_uploads(call: S3Call) -> None:
+    """Abort the bucket's incomplete uploads, which can be in any folder that their creator could
+    write.
+    """
     after: str | None = ""
     while after is not None:
         page = await call.client.list_keys(f"{call.bucket}/", after=after, limit=1)

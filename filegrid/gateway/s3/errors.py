@@ -1,4 +1,4 @@
-"""What S3 says where something is refused: a code that programs look at, and a text for people."""
+"""S3 errors, and the mapping from grid errors to S3 error codes."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ STATUSES: Mapping[str, int] = {
     "ConditionalRequestConflict": 409,
     "EntityTooLarge": 400,
     "EntityTooSmall": 400,
-    "ExistingObjectIsDirectory": 409,  # as versitygw, another S3 over a tree, names it
+    "ExistingObjectIsDirectory": 409,  # the code that versitygw uses
     "IncompleteBody": 400,
     "InsufficientStorage": 507,
     "InternalError": 500,
@@ -39,7 +39,7 @@ STATUSES: Mapping[str, int] = {
     "NoSuchUpload": 404,
     "NotImplemented": 501,
     "NotModified": 304,
-    "ObjectParentIsFile": 409,  # likewise
+    "ObjectParentIsFile": 409,  # also from versitygw
     "PreconditionFailed": 412,
     "RequestTimeTooSkewed": 403,
     "RequestTimeout": 400,
@@ -48,16 +48,16 @@ STATUSES: Mapping[str, int] = {
     "SlowDown": 503,
     "XAmzContentSHA256Mismatch": 400,
 }
-"""Those of S3's list of error responses that are said here, with their statuses of HTTP."""
+"""The S3 error codes that the gateway returns, with their HTTP statuses."""
 
 
 class S3Error(Exception):
-    """A refusal.
+    """An S3 error response.
 
     :param code: one of :data:`STATUSES`.
-    :param message: what happened and what to do.
-    :param details: further elements of the document, by their names.
-    :param headers: of the answer.
+    :param message: what happened and how to fix it.
+    :param details: additional elements of the error document, by name.
+    :param headers: additional response headers.
     """
 
     def __init__(
@@ -75,8 +75,8 @@ class S3Error(Exception):
         self.headers = headers or {}
 
 
-def not_there(what: str) -> S3Error:
-    """Of a part of S3 that a grid does not have, by its name."""
+def not_implemented(what: str) -> S3Error:
+    """Return the NotImplemented error for the S3 feature `what`."""
     return S3Error("NotImplemented", f"{what} is not supported; see docs/s3.md")
 
 
@@ -97,12 +97,15 @@ _CODES: Mapping[type[GridError], str] = {
     errors.VersionConflict: "ConditionalRequestConflict",
     GridError: "InternalError",
 }
-"""What is not named here has the code of the nearest class above it. Clients try again where they
-are told ServiceUnavailable, SlowDown or InternalError."""
+"""The S3 code of each grid error. Unlisted classes use the code of their nearest base class.
+Clients retry on ServiceUnavailable, SlowDown and InternalError.
+"""
 
 
-def of_grid(error: GridError) -> S3Error:
-    """What the grid said, in S3's words. What it advises callers is for those of the command."""
+def from_grid_error(error: GridError) -> S3Error:
+    """Convert a grid error to an S3 error. Advice for the caller is dropped, as it refers to the
+    command line.
+    """
     code = next(_CODES[kind] for kind in type(error).__mro__ if kind in _CODES)
     if error.blame is Blame.CALLER and error.subject:
         return S3Error(code, f"{error.subject}: {error.what}")

@@ -1,4 +1,4 @@
-"""What is in a bucket, in the order of keys: in both ways in which S3 lists it, and as versions."""
+"""List a bucket in key order: ListObjects, ListObjectsV2 and ListObjectVersions."""
 
 from __future__ import annotations
 
@@ -13,16 +13,19 @@ from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import FOLDER, Sums, etag_of
 from filegrid.gateway.s3.target import encoded
-from filegrid.gateway.s3.upload_folders import behind_hidden, is_hidden
+from filegrid.gateway.s3.upload_folders import after_hidden, is_hidden
 from filegrid.http.messages import Answer
 
 MAX_KEYS = 1000
-"""On a page, as S3 has it."""
+"""S3's maximum number of keys per page."""
 
 
 @dataclass(slots=True)
-class Page:
-    """:ivar after: the path behind which the next one begins; empty where none follows."""
+class KeyPage:
+    """One page of keys and common prefixes (`groups`).
+
+    :ivar after: the path after which the next page starts, or empty on the last page.
+    """
 
     keys: list[Stat] = field(default_factory=list)
     groups: list[str] = field(default_factory=list)
@@ -33,10 +36,13 @@ class Page:
         return len(self.keys) + len(self.groups)
 
 
-async def read_page(call: S3Call, after: str, most: int) -> Page:
-    """:param after: a path, or empty."""
+async def read_page(call: S3Call, after: str, most: int) -> KeyPage:
+    """Read up to `limit` keys and common prefixes, skipping the folders of multipart uploads.
+
+    :param after: the path after which to start, or empty to start at the beginning.
+    """
     bucket, target = call.bucket, call.target
-    page = Page()
+    page = KeyPage()
     if not most:
         await require_bucket(call)
         return page
@@ -54,7 +60,7 @@ async def read_page(call: S3Call, after: str, most: int) -> Page:
         if not after:
             break
         if is_hidden(after):
-            after = behind_hidden(after)
+            after = after_hidden(after)
         elif page.count == most:
             page.after = after
             break
@@ -67,17 +73,18 @@ def _hides(stat: Stat) -> bool:
     return is_hidden(f"{stat.path}/" if stat.is_folder else stat.path)
 
 
-class Names:
-    """Names as the client wants them.
+class KeyFormatter:
+    """Formats the keys and prefixes of a listing.
 
-    :param call: with `encoding-type=url` they may hold what XML cannot.
+    :param call: the request. With `encoding-type=url`, names are percent-encoded, so they may
+        contain characters that XML cannot represent.
     """
 
     def __init__(self, call: S3Call) -> None:
         self._skip = len(call.bucket) + 1
         kind = call.target.get("encoding-type")
         if kind not in ("", "url"):
-            raise S3Error("InvalidArgument", "encoding-type is url, or nothing")
+            raise S3Error("InvalidArgument", "encoding-type must be 'url' or omitted")
         self.is_encoded = kind == "url"
 
     def text(self, text: str) -> str:
@@ -90,7 +97,7 @@ class Names:
         return self.path(f"{stat.path}/" if stat.is_folder else stat.path)
 
 
-def _common(call: S3Call, page: Page, names: Names, most: int) -> dict[str, Any]:
+def _common(call: S3Call, page: KeyPage, names: KeyFormatter, most: int) -> dict[str, Any]:
     target = call.target
     return {
         "Name": target.bucket,
@@ -103,7 +110,7 @@ def _common(call: S3Call, page: Page, names: Names, most: int) -> dict[str, Any]
     }
 
 
-def _describe(stat: Stat, names: Names, *, with_owner: bool) -> dict[str, Any]:
+def _describe(stat: Stat, names: KeyFormatter, *, with_owner: bool) -> dict[str, Any]:
     checksum = Sums.of(stat).checksum
     return {
         "Key": names.key(stat),
@@ -117,8 +124,8 @@ def _describe(stat: Stat, names: Names, *, with_owner: bool) -> dict[str, Any]:
 
 
 async def list_objects(call: S3Call) -> Answer:
-    """The old way, which goes on behind a key."""
-    names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    """Handle ListObjects (version 1), which paginates with a marker key."""
+    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("marker")
     page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", most)
     return xml(
@@ -133,8 +140,8 @@ async def list_objects(call: S3Call) -> Answer:
 
 
 async def list_objects_v2(call: S3Call) -> Answer:
-    """The usual way, which goes on with what the page before said."""
-    names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    """Handle ListObjectsV2, which paginates with a continuation token."""
+    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     token, start = call.target.get("continuation-token"), call.target.get("start-after")
     after = f"{call.bucket}/{_from_token(token) if token else start}" if token or start else ""
     page = await read_page(call, after, most)
@@ -154,8 +161,10 @@ async def list_objects_v2(call: S3Call) -> Answer:
 
 
 async def list_versions(call: S3Call) -> Answer:
-    """Each key has one, whose number is `null`, as in a bucket that never had others."""
-    names, most = Names(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    """Handle ListObjectVersions. Every key has the single version `null`, as in an unversioned
+    bucket.
+    """
+    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("key-marker")
     if call.target.get("version-id-marker") not in ("", "null"):
         raise S3Error("InvalidArgument", "version-id-marker must be 'null', the only version id")
@@ -182,5 +191,5 @@ def _from_token(token: str) -> str:
     try:
         return b64decode(token.encode(), b"-_", validate=True).decode()
     except (binascii.Error, UnicodeError):
-        message = "the continuation token is not one that a page before had"
+        message = "the continuation token is invalid"
         raise S3Error("InvalidArgument", message) from None

@@ -1,4 +1,4 @@
-"""Work that may outlast the patience of whoever waits for it."""
+"""Keep a connection alive during S3 operations that may outlast the client's timeout."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import GridError
 from filegrid.gateway.s3.call import S3Call, xml
-from filegrid.gateway.s3.errors import S3Error, of_grid
+from filegrid.gateway.s3.errors import S3Error, from_grid_error
 from filegrid.gateway.s3.xml_documents import DECLARATION, Value, document, error_document
 from filegrid.http.messages import Answer
 from filegrid.runtime import Bytes
 
 T = TypeVar("T")
 
-PATIENCE_SECONDS = 10.0
+KEEPALIVE_SECONDS = 10.0
 """The interval between keep-alive spaces. Clients time out after a minute without a byte."""
 
 
@@ -27,32 +27,34 @@ async def answer_when_done(
 ) -> Answer:
     """Answer with the document that `work` returns, keeping the connection alive until then.
 
-    After :data:`PATIENCE_SECONDS` the response starts with status 200, and a later error goes into
+    After :data:`KEEPALIVE_SECONDS` the response starts with status 200, and a later error goes into
     its body. S3 clients expect that only of copies and of CompleteMultipartUpload.
 
     :param root: the name of the document's root element.
     """
-    lasting = Lasting(work, call.client.runtime.clock)
-    if await lasting.ends_within(PATIENCE_SECONDS):
-        return xml(root, lasting.result())
-    return Answer(headers=[("Content-Type", "application/xml")], body=_slowly(root, lasting))
+    operation = LongOperation(work, call.client.runtime.clock)
+    if await operation.ends_within(KEEPALIVE_SECONDS):
+        return xml(root, operation.result())
+    return Answer(
+        headers=[("Content-Type", "application/xml")], body=_with_keepalives(root, operation)
+    )
 
 
-async def _slowly(root: str, lasting: Lasting[Value]) -> AsyncIterator[Bytes]:
+async def _with_keepalives(root: str, operation: LongOperation[Value]) -> AsyncIterator[Bytes]:
     try:
         yield DECLARATION
-        while not await lasting.ends_within(PATIENCE_SECONDS):
+        while not await operation.ends_within(KEEPALIVE_SECONDS):
             yield b" "
-        result = document(root, lasting.result())
+        result = document(root, operation.result())
     except (S3Error, GridError) as error:
-        result = error_document(error if isinstance(error, S3Error) else of_grid(error))
+        result = error_document(error if isinstance(error, S3Error) else from_grid_error(error))
     finally:
-        lasting.cancel()
+        operation.cancel()
     yield result.removeprefix(DECLARATION)
 
 
-class Lasting(Generic[T]):
-    """One piece of work, which begins at once."""
+class LongOperation(Generic[T]):
+    """A coroutine that starts immediately and can be awaited repeatedly with a timeout."""
 
     def __init__(self, work: Coroutine[Deferred[Any], Any, T], clock: IReactorTime) -> None:
         self._clock = clock
@@ -71,7 +73,10 @@ class Lasting(Generic[T]):
             waiting.callback(None)
 
     async def ends_within(self, seconds: float) -> bool:
-        """Wait for its end, but no longer than this. It is cancelled with who waits."""
+        """Wait up to `seconds`, and return whether the operation has finished.
+
+        Cancelling the wait also cancels the operation.
+        """
         if not self._outcome:
             self._waiting = waiting = Deferred[None]()
             alarm = self._clock.callLater(seconds, self._wake)
@@ -87,12 +92,12 @@ class Lasting(Generic[T]):
         return bool(self._outcome)
 
     def result(self) -> T:
-        """What it came to, once it has ended; raises what it raised."""
+        """Return the result of the finished operation, or raise its exception."""
         outcome = self._outcome[0]
         if isinstance(outcome, Failure):
             outcome.raiseException()
         return outcome
 
     def cancel(self) -> None:
-        """End it, if it has not ended yet."""
+        """Cancel the operation if it is still running."""
         self._work.cancel()

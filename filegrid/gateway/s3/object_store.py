@@ -1,4 +1,4 @@
-"""Objects as files: in folders that come with the first key below them, and go with the last."""
+"""Store objects as files. Folders are created with their first key and removed with their last."""
 
 from __future__ import annotations
 
@@ -19,12 +19,14 @@ from filegrid.errors import (
 )
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import FOLDER, IMPLICIT, Sums
-from filegrid.gateway.s3.request_body import Incoming, Received
+from filegrid.gateway.s3.request_body import Received, RequestBody
 
 T = TypeVar("T")
 
-TRIES = 4
-"""Whoever removes the last file of a folder, and the folder with it, may be in the way again."""
+MAX_ATTEMPTS = 4
+"""The number of attempts to create a file. A concurrent delete of the last key can remove its
+folder again.
+"""
 
 
 def parent_of(path: str) -> str:
@@ -33,7 +35,7 @@ def parent_of(path: str) -> str:
 
 async def store(
     client: GridClient,
-    incoming: Incoming,
+    incoming: RequestBody,
     path: str,
     said: Attributes,
     *,
@@ -42,10 +44,10 @@ async def store(
     chunk_bytes: int | None = None,
     makes_folders: bool = True,
 ) -> tuple[Stat, Received]:
-    """Make what a request brings the file `path`, in whole or not at all.
+    """Store a request body atomically as the file `path`.
 
-    :param said: of it, in the request.
-    :param makes_folders: whether those above it are made where they are not there.
+    :param attributes: the object's attributes, from the request.
+    :param makes_folders: whether to create missing parent folders.
     """
     writer_with = partial(
         client.file_writer,
@@ -54,7 +56,7 @@ async def store(
         if_version=if_version,
         chunk_bytes=chunk_bytes,
     )
-    tries = TRIES if makes_folders else 1
+    tries = MAX_ATTEMPTS if makes_folders else 1
     if incoming.length is not None and incoming.length <= MAX_BUFFERED_BYTES:
         data, received = await incoming.read(MAX_BUFFERED_BYTES)
         said.md5 = received.md5
@@ -64,7 +66,7 @@ async def store(
         return stat, received
     writer = await in_folder(client, path, writer_with(attributes=said).open, tries)
     try:
-        received = await incoming.pour(writer.write)
+        received = await incoming.stream_to(writer.write)
         sums = _sums(received)
         stat = await in_folder(
             client, path, lambda: writer.publish(md5=received.md5, metadata=sums), tries
@@ -80,9 +82,9 @@ def _sums(received: Received) -> dict[str, str]:
 
 
 async def in_folder(
-    client: GridClient, path: str, work: Callable[[], Awaitable[T]], tries: int = TRIES
+    client: GridClient, path: str, work: Callable[[], Awaitable[T]], tries: int = MAX_ATTEMPTS
 ) -> T:
-    """Do what makes `path`, and the folders above it first where they are not there."""
+    """Run `work`, which creates `path`. If parent folders are missing, create them and retry."""
     for _ in range(tries - 1):
         try:
             return await work()
@@ -109,36 +111,38 @@ async def make_folder(
 
     async def make_or_describe() -> None:
         try:
-            await make_one(client, path, said)
+            await create_folder(client, path, said)
         except AlreadyExists:
-            there = await client.stat(path)
-            if not there.is_folder:
+            existing = await client.stat(path)
+            if not existing.is_folder:
                 raise NotAFolder("this is a file", path) from None
-            if FOLDER in there.metadata and not overwrite:
+            if FOLDER in existing.metadata and not overwrite:
                 raise
-            if if_version not in (None, there.version):
+            if if_version not in (None, existing.version):
                 raise VersionConflict("the folder was changed concurrently", path) from None
-            if IMPLICIT not in there.metadata:  # it stays without S3, too
+            if IMPLICIT not in existing.metadata:  # keep a folder that S3 did not create
                 del said.metadata[IMPLICIT]
-            await _describe(client, there, said)
+            await _set_folder_attributes(client, existing, said)
 
     await in_folder(client, path, make_or_describe)
 
 
-async def _describe(client: GridClient, folder: Stat, said: Attributes) -> None:
-    """Have the folder be what S3 says of it, and all else as it is."""
+async def _set_folder_attributes(client: GridClient, folder: Stat, said: Attributes) -> None:
+    """Set a folder's content type and metadata, leaving its other attributes unchanged."""
     await client.set_attributes(folder, content_type=said.content_type, metadata=said.metadata)
 
 
 async def drop_folder(client: GridClient, folder: Stat) -> None:
-    """It is no key any more. It stays where something is in it, or where S3 did not make it."""
+    """Delete a folder's key. The folder remains if it is not empty or was not created through
+    S3.
+    """
     kept = {IMPLICIT: "1"} if IMPLICIT in folder.metadata else {}
-    await _describe(client, folder, Attributes(metadata=kept))
-    await tidy_if_allowed(client, folder.path)
+    await _set_folder_attributes(client, folder, Attributes(metadata=kept))
+    await try_prune_folders(client, folder.path)
 
 
 def is_key(stat: Stat, key: str) -> bool:
-    """Whether S3 has what was found under the path of a key."""
+    """Return whether the entry found at a key's path is an S3 object with that key."""
     return FOLDER in stat.metadata if key.endswith("/") else not stat.is_folder
 
 
@@ -151,26 +155,26 @@ async def _make_implicit(client: GridClient, path: str) -> None:
     try:
         with suppress(AlreadyExists):
             await _mkdir(client, path, implicit)
-    except NoSuchPath as error:  # it names the topmost missing folder
+    except NoSuchPath as error:  # the error names the topmost missing folder
         names = path.split("/")
         for depth in range(error.subject.count("/"), len(names)):
             with suppress(AlreadyExists):
                 await _mkdir(client, "/".join(names[: depth + 1]), implicit)
 
 
-async def make_one(client: GridClient, path: str, said: Attributes) -> None:
+async def create_folder(client: GridClient, path: str, said: Attributes) -> None:
     """Create a folder with these attributes, and its missing parents except for the bucket."""
     await in_folder(client, path, lambda: _mkdir(client, path, said))
 
 
 async def _mkdir(client: GridClient, path: str, said: Attributes) -> None:
     if path.count("/") == 1:
-        raise S3Error("NoSuchBucket", "this bucket is not there", {"BucketName": path[1:]})
+        raise S3Error("NoSuchBucket", "the bucket does not exist", {"BucketName": path[1:]})
     await client.mkdir(path, attributes=said)
 
 
-async def tidy(client: GridClient, folder: str) -> None:
-    """Remove folders that nobody asked for once nothing is in them, from this one upwards."""
+async def prune_folders(client: GridClient, folder: str) -> None:
+    """Remove empty, implicitly created folders, from `folder` upwards."""
     while folder.count("/") > 1:
         page = await client.list_keys(f"{folder}/", limit=2, folders_with=IMPLICIT)
         if [one.path for one in page.keys] != [folder] or FOLDER in page.keys[0].metadata:
@@ -178,11 +182,13 @@ async def tidy(client: GridClient, folder: str) -> None:
         try:
             await client.remove(folder, now=True, if_version=page.keys[0].version, if_plain=True)
         except (FolderNotEmpty, InvalidRequest, NoSuchPath, VersionConflict):
-            return  # somebody was faster, or has use for the folder, or there are others in it
+            return  # the folder is already gone, in use, or not empty
         folder = parent_of(folder)
 
 
-async def tidy_if_allowed(client: GridClient, folder: str) -> None:
-    """As :func:`tidy`; what was asked for is done already, and stays done."""
+async def try_prune_folders(client: GridClient, folder: str) -> None:
+    """Run :func:`prune_folders` and ignore errors, because the request itself has already
+    succeeded.
+    """
     with suppress(GridError):
-        await tidy(client, folder)
+        await prune_folders(client, folder)

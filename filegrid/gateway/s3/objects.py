@@ -1,4 +1,4 @@
-"""Objects: reading, writing, copying and removing them, one or many."""
+"""S3 object operations: get, put, copy and delete."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from filegrid.gateway.s3.conditions import (
     precondition_failed,
     read_span,
 )
-from filegrid.gateway.s3.errors import S3Error, not_there, of_grid
+from filegrid.gateway.s3.errors import S3Error, from_grid_error, not_implemented
 from filegrid.gateway.s3.long_requests import answer_when_done
 from filegrid.gateway.s3.object_store import (
     drop_folder,
@@ -36,9 +36,16 @@ from filegrid.gateway.s3.object_store import (
     make_folder,
     parent_of,
     store,
-    tidy_if_allowed,
+    try_prune_folders,
 )
-from filegrid.gateway.s3.properties import KEPT, SUMS, Sums, etag_of, headers_of, said_in
+from filegrid.gateway.s3.properties import (
+    STORED_HEADERS,
+    SUMS,
+    Sums,
+    attributes_in,
+    etag_of,
+    headers_of,
+)
 from filegrid.gateway.s3.stored_checksums import checksum_of
 from filegrid.gateway.s3.target import key_path, read_target
 from filegrid.gateway.s3.xml_documents import MAX_BYTES, Value, parse, text_of
@@ -46,22 +53,24 @@ from filegrid.gateway.streams import body_of
 from filegrid.http.messages import Answer, as_header
 
 MAX_DELETED = 1000
-"""In one request, as S3 has it."""
+"""S3's maximum number of keys in one DeleteObjects request."""
 REMOVALS_IN_FLIGHT = 16
 
-OVERRIDES = (*KEPT, "content-type")
-"""Headers that a link may say instead of what is kept, as `response-content-type`."""
+OVERRIDES = (*STORED_HEADERS, "content-type")
+"""The response headers that a request can override with parameters such as
+`response-content-type`.
+"""
 
 _MISSING = (NoSuchPath, NotAFolder)
-"""Nothing has a key; below a file nothing can be."""
+"""The errors that mean that a key does not exist, including a key below a file."""
 
 
 def no_key(call: S3Call) -> S3Error:
-    return S3Error("NoSuchKey", "nothing has this key", {"Key": call.target.key})
+    return S3Error("NoSuchKey", "the key does not exist", {"Key": call.target.key})
 
 
 async def get_object(call: S3Call) -> Answer:
-    """GET and HEAD: of one version, however long it takes."""
+    """Handle GetObject and HeadObject. The whole download reads a single version of the file."""
     content, stat = await _open(call, with_content=call.request.method == "GET")
     headers = call.request.headers
     check_read(headers, stat)
@@ -72,8 +81,7 @@ async def get_object(call: S3Call) -> Answer:
         if value := call.target.get(f"response-{name}"):
             fields[name.title()] = as_header(value)
     if not INLINE_TYPES.fullmatch(fields["Content-Type"]):
-        # In a browser a stored page would act as this gateway's own, with the session of whoever
-        # opens a link to it.
+        # Otherwise a stored HTML page would run in the gateway's origin, with the viewer's session.
         fields["Content-Security-Policy"] = "sandbox"
     start, end = span or (0, stat.size)
     if span is not None:
@@ -93,9 +101,10 @@ async def get_tagging(call: S3Call) -> Answer:
 
 
 async def _open(call: S3Call, *, with_content: bool) -> tuple[Content | None, Stat]:
-    """What the key names; its contents only where they are wanted.
+    """Return the object's content and stat. The content is None unless `with_content` is set.
 
-    :raises S3Error: where it is a folder, and this is not its key.
+    :raises S3Error: if the entry at the path is not an object with this key, such as a plain
+        folder.
     """
     content = None
     try:
@@ -103,7 +112,7 @@ async def _open(call: S3Call, *, with_content: bool) -> tuple[Content | None, St
             content = await call.client.open_read(call.path)
             stat = content.stat
         else:
-            stat = await _look(call.client, call.path)
+            stat = await _stat_target(call.client, call.path)
     except (IsAFolder, NotAFolder):
         raise no_key(call) from None
     if not is_key(stat, call.target.key):
@@ -111,21 +120,28 @@ async def _open(call: S3Call, *, with_content: bool) -> tuple[Content | None, St
     return content, stat
 
 
-async def _look(client: GridClient, path: str) -> Stat:
-    """What is there, or where a link leads."""
+async def _stat_target(client: GridClient, path: str) -> Stat:
+    """Return the stat of a path, following a symbolic link."""
     return await follow_link(client, await client.stat(path))
 
 
 async def put_object(call: S3Call) -> Answer:
-    said = said_in(call.request.headers)
+    attributes = attributes_in(call.request.headers)
     call.incoming.keep_checksum(requested_algorithm(call.request.headers))
     overwrite, if_version = await may_replace(call)
     if call.target.key.endswith("/"):
         _, received = await call.incoming.read(0)
-        await make_folder(call.client, call.path, said, overwrite=overwrite, if_version=if_version)
+        await make_folder(
+            call.client, call.path, attributes, overwrite=overwrite, if_version=if_version
+        )
         return Answer(headers=[("ETag", f'"{received.md5.hex()}"')])
     stat, received = await store(
-        call.client, call.incoming, call.path, said, overwrite=overwrite, if_version=if_version
+        call.client,
+        call.incoming,
+        call.path,
+        attributes,
+        overwrite=overwrite,
+        if_version=if_version,
     )
     headers = [("ETag", f'"{etag_of(stat)}"')]
     if received.checksum is not None:
@@ -134,15 +150,15 @@ async def put_object(call: S3Call) -> Answer:
 
 
 async def may_replace(call: S3Call) -> tuple[bool, int | None]:
-    """What the conditions of a write let it replace: anything or not, or only one version.
+    """Translate the preconditions of a write into the arguments `overwrite` and `if_version`.
 
-    :raises S3Error: where they do not hold now.
+    :raises S3Error: if a precondition already fails.
     """
     headers = call.request.headers
     unwanted, wanted = headers.get("if-none-match"), headers.get("if-match")
     if unwanted is not None:
         if unwanted.strip() != "*":
-            raise not_there("If-None-Match with an ETag when writing")
+            raise not_implemented("If-None-Match with an ETag when writing")
         if wanted is not None:  # an object cannot both have an ETag and be absent
             raise precondition_failed()
         return False, None
@@ -157,21 +173,21 @@ async def may_replace(call: S3Call) -> tuple[bool, int | None]:
 
 
 async def find_source(call: S3Call) -> Stat:
-    """The file that `x-amz-copy-source` names.
+    """Return the file that `x-amz-copy-source` names.
 
-    :raises S3Error: where there is none, or a condition on it does not hold.
+    :raises S3Error: if it does not exist, or a precondition on it fails.
     """
     text = call.request.headers.get("x-amz-copy-source") or ""
     source = read_target(b"/" + text.encode("latin-1").lstrip(b"/"))
     if source.get("versionId", "null") != "null":
-        raise not_there("a copy of an older version")
+        raise not_implemented("copying an older version")
     if any(name != b"versionId" for name, _ in source.parameters):
         raise S3Error("InvalidArgument", "a question mark in x-amz-copy-source must be encoded")
     if not source.bucket or not source.key:
-        raise S3Error("InvalidArgument", "x-amz-copy-source is BUCKET/KEY")
-    missing = S3Error("NoSuchKey", "there is nothing to be copied", {"Key": source.key})
+        raise S3Error("InvalidArgument", "x-amz-copy-source must be BUCKET/KEY")
+    missing = S3Error("NoSuchKey", "the source key does not exist", {"Key": source.key})
     try:
-        stat = await _look(call.client, key_path(source.bucket, source.key))
+        stat = await _stat_target(call.client, key_path(source.bucket, source.key))
     except (*_MISSING, IsAFolder):
         await require_bucket(replace(call, target=source))
         raise missing from None
@@ -186,24 +202,32 @@ async def copy_object(call: S3Call) -> Answer:
     headers = call.request.headers
     directive = headers.get("x-amz-metadata-directive") or "COPY"
     if directive not in ("COPY", "REPLACE"):
-        raise S3Error("InvalidArgument", "x-amz-metadata-directive is COPY or REPLACE")
+        raise S3Error("InvalidArgument", "x-amz-metadata-directive must be COPY or REPLACE")
     replaces, algorithm = directive == "REPLACE", requested_algorithm(headers)
     source = await find_source(call)
     if source.is_folder != call.target.key.endswith("/"):
-        raise S3Error("InvalidArgument", "a folder is copied to a key that ends with a slash")
-    said = said_in(headers) if replaces else source.attributes()
+        raise S3Error(
+            "InvalidArgument",
+            "source and target must both be folders (keys that end with a slash), or both be files",
+        )
+    attributes = attributes_in(headers) if replaces else source.attributes()
     overwrite, if_version = await may_replace(call)
     if source.is_folder:
-        await make_folder(call.client, call.path, said, overwrite=overwrite, if_version=if_version)
+        await make_folder(
+            call.client, call.path, attributes, overwrite=overwrite, if_version=if_version
+        )
         return xml("CopyObjectResult", _copied(await call.client.stat(call.path)))
     if source.path == call.path and not replaces and algorithm is None:
-        raise S3Error("InvalidRequest", "it would be copied to itself, and nothing be changed")
+        raise S3Error(
+            "InvalidRequest",
+            "an object cannot be copied to itself without changing its metadata or checksum",
+        )
 
     async def copy() -> Value:
         sums = Sums.of(source)
         if algorithm is not None:
             sums = replace(sums, checksum=await checksum_of(call.client, source, algorithm))
-        metadata = {name: text for name, text in said.metadata.items() if name != SUMS}
+        metadata = {name: text for name, text in attributes.metadata.items() if name != SUMS}
         stat = await in_folder(
             call.client,
             call.path,
@@ -213,7 +237,7 @@ async def copy_object(call: S3Call) -> Answer:
                 overwrite=overwrite,
                 if_version=source.version,
                 if_target_version=if_version,
-                content_type=said.content_type,
+                content_type=attributes.content_type,
                 metadata=metadata | sums.to_metadata(),
             ),
         )
@@ -244,7 +268,7 @@ async def delete_object(call: S3Call) -> Answer:
     )
     if await _remove(call, call.target.key, expected) is None:
         await require_bucket(call)
-    await tidy_if_allowed(call.client, parent_of(call.path))
+    await try_prune_folders(call.client, parent_of(call.path))
     return Answer(status=204)
 
 
@@ -270,7 +294,7 @@ async def _remove(call: S3Call, key: str, expected: DeleteConditions) -> str | N
             raise NoSuchPath("no object has this key", path) from None
         return None
     except VersionConflict:
-        raise S3Error("ConditionalRequestConflict", "it was changed meanwhile") from None
+        raise S3Error("ConditionalRequestConflict", "the object was changed concurrently") from None
     return path
 
 
@@ -279,10 +303,10 @@ async def delete_objects(call: S3Call) -> Answer:
     root = parse(data, "Delete")
     objects = root.findall("Object")
     if not 0 < len(objects) <= MAX_DELETED:
-        raise S3Error("MalformedXML", f"1 to {MAX_DELETED} objects are deleted at once")
+        raise S3Error("MalformedXML", f"DeleteObjects must list 1 to {MAX_DELETED} objects")
     for child in (child for element in objects for child in element):
         if child.tag not in ("Key", "VersionId", "ETag", "Size", "LastModifiedTime"):
-            raise not_there(f"DeleteObjects with the element {child.tag[:60]}")
+            raise not_implemented(f"DeleteObjects with the element {child.tag[:60]}")
     await require_bucket(call)
     outcomes: list[Mapping[str, Any]] = [{}] * len(objects)
     folders: set[str] = set()
@@ -291,7 +315,7 @@ async def delete_objects(call: S3Call) -> Answer:
         key = text_of(element, "Key")
         try:
             if text_of(element, "VersionId") not in ("", "null"):
-                raise not_there("a version by its number")
+                raise not_implemented("a version id other than 'null'")
             expected = DeleteConditions(
                 etags=text_of(element, "ETag") or None,
                 size=text_of(element, "Size") or None,
@@ -302,7 +326,7 @@ async def delete_objects(call: S3Call) -> Answer:
                 folders.add(parent_of(path))
             outcomes[index] = {"Deleted": {"Key": key}}
         except (S3Error, GridError) as error:
-            known = error if isinstance(error, S3Error) else of_grid(error)
+            known = error if isinstance(error, S3Error) else from_grid_error(error)
             outcomes[index] = {"Error": {"Key": key, "Code": known.code, "Message": known.message}}
 
     async with Window(REMOVALS_IN_FLIGHT) as removals:
@@ -310,7 +334,7 @@ async def delete_objects(call: S3Call) -> Answer:
             await removals.add(one(index, element))
     async with Window(REMOVALS_IN_FLIGHT) as removals:
         for folder in folders:
-            await removals.add(tidy_if_allowed(call.client, folder))
+            await removals.add(try_prune_folders(call.client, folder))
     is_quiet = text_of(root, "Quiet").lower() == "true"
     shown = [one for one in outcomes if not is_quiet or "Error" in one]
     return xml(

@@ -27,7 +27,7 @@ from filegrid.gateway.s3 import (
 )
 from filegrid.gateway.s3.call import Handler
 from filegrid.gateway.s3.checksums import ALGORITHMS, PREFIX
-from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.errors import S3Error, not_implemented
 from filegrid.gateway.s3.properties import META
 from filegrid.gateway.s3.target import Target
 from filegrid.http.messages import Headers, Request
@@ -296,9 +296,9 @@ def find_operation(request: Request, target: Target) -> Operation:
     unknown = [name for name in names if not _takes(operation, name)]
     if operation is None or unknown:
         detail = f" with the query parameter {unknown[0][:60]!r}" if unknown else ""
-        raise not_there(f"{method} on {resource.value}{detail}")
+        raise not_implemented(f"{method} on {resource.value}{detail}")
     if target.get("versionId", "null") != "null":
-        raise not_there("a version id other than 'null'")
+        raise not_implemented("a version id other than 'null'")
     _check_headers(operation, request.headers)
     _check_owner(request.headers)
     return operation
@@ -321,9 +321,9 @@ def _check_headers(operation: Operation, headers: Headers) -> None:
         if (META if name.startswith(META) else name) in operation.headers:
             continue
         if name not in DEFAULTS:  # its value may be an encryption key, so do not echo it
-            raise not_there(f"{operation.name} with the header {name[:60]}")
+            raise not_implemented(f"{operation.name} with the header {name[:60]}")
         if value and value.lower() not in DEFAULTS[name]:
-            raise not_there(f"{operation.name} with the header '{name}: {value[:60]}'")
+            raise not_implemented(f"{operation.name} with the header '{name}: {value[:60]}'")
 
 
 def _check_owner(headers: Headers) -> None:

@@ -1,4 +1,6 @@
-"""The parts of an upload: files like others, in its folder, named by their numbers."""
+"""UploadPart and UploadPartCopy. A part is an ordinary file in the upload's folder, named by its
+number.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,10 @@ MAX_PARTS = 10_000
 
 
 async def upload_part(call: S3Call) -> Answer:
-    """:raises S3Error: where the upload is not there, even at the end of the bytes."""
+    """Handle UploadPart.
+
+    :raises S3Error: if the upload does not exist, or ends before the part is stored.
+    """
     incoming, upload = call.incoming, await find_upload(call)
     incoming.keep_checksum(
         upload.metadata.get(ALGORITHM) or requested_algorithm(call.request.headers)
@@ -48,7 +53,7 @@ async def upload_part(call: S3Call) -> Answer:
 
 
 async def copy_part(call: S3Call) -> Answer:
-    """Make a part of an existing object. Only the upload's checksum needs the data to be read."""
+    """Handle UploadPartCopy. The data is only read if the upload needs a checksum."""
     client, upload = call.client, await find_upload(call)
     path, source = _part_path(call, upload), await find_source(call)
     if source.is_folder:
@@ -82,13 +87,16 @@ async def copy_part(call: S3Call) -> Answer:
 def _part_path(call: S3Call, upload: Stat) -> str:
     number = call.target.number("partNumber", 0, MAX_PARTS + 1)
     if not 1 <= number <= MAX_PARTS:
-        raise S3Error("InvalidArgument", f"partNumber is 1 to {MAX_PARTS}")
+        raise S3Error("InvalidArgument", f"partNumber must be between 1 and {MAX_PARTS}")
     return f"{upload.path}/{number:05d}"
 
 
 def even_chunk_bytes(length: int | None) -> int | None:
-    """The length of chunks for a part of so many bytes: as few as there can be, and all alike, so
-    that parts of one length can be joined as they are. None where it does not matter."""
+    """Return the chunk size that splits a part into the fewest equal chunks, or None for the
+    default.
+
+    With equal chunks, parts of the same length can be joined without copying.
+    """
     if length is None or length <= DEFAULT_CHUNK_BYTES or length % BLOCK_BYTES:
         return None
     blocks = length // BLOCK_BYTES

@@ -1,9 +1,10 @@
-"""What S3 knows of an object besides its bytes, as the grid keeps it.
+"""Map the properties of S3 objects to file attributes.
 
-Type, user metadata and MD5 are attributes of the file, as whoever uses the grid in another way
-gives and sees them. What only S3 has lies in the metadata too, under names that no header can have,
-as `s3:cache-control`. What belongs to the contents, such as the ETag of a multipart upload, is one
-entry, :class:`Sums`; it says for how many bytes it holds, since an append keeps metadata.
+The content type, user metadata and MD5 are ordinary attributes, which all clients share. Properties
+that only S3 has are metadata entries with names that no header can have, such as
+`s3:cache-control`. Properties of the content, such as a multipart ETag, share one entry,
+:class:`Sums`. That entry records the size for which it is valid, because an append keeps a file's
+metadata.
 """
 
 from __future__ import annotations
@@ -18,34 +19,40 @@ from filegrid.gateway.s3.checksums import PREFIX, type_of
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.http.messages import Headers, as_header, from_header
 
-OURS = "s3:"
-SUMS = f"{OURS}sums"
-IMPLICIT = f"{OURS}implicit"
-"""Of a folder that S3 made, and that goes once nothing is left in it."""
-FOLDER = f"{OURS}folder"
-"""Of a folder that is a key itself. Others are only where keys lie, and S3 does not show them."""
+S3_PREFIX = "s3:"
+SUMS = f"{S3_PREFIX}sums"
+IMPLICIT = f"{S3_PREFIX}implicit"
+"""The metadata key that marks a folder as created through S3, so that it is removed once empty."""
+FOLDER = f"{S3_PREFIX}folder"
+"""The metadata key that marks a folder as an object. S3 shows other folders only as prefixes."""
 
 META = "x-amz-meta-"
 MAX_META_BYTES = 2048
-"""As S3 has it, of names and values together."""
+"""S3's limit on user metadata, counting both names and values."""
 
 STANDARD_TYPE = "binary/octet-stream"
 FOLDER_TYPE = "application/x-directory"
 EMPTY_MD5 = "d41d8cd98f00b204e9800998ecf8427e"
 
-KEPT = ("cache-control", "content-disposition", "content-encoding", "content-language", "expires")
-"""Headers that come back as they were sent."""
+STORED_HEADERS = (
+    "cache-control",
+    "content-disposition",
+    "content-encoding",
+    "content-language",
+    "expires",
+)
+"""The standard headers that are stored with an object and returned unchanged."""
 
 _TOKEN = re.compile(r"[!#$%&'*+\-.^_`|~0-9A-Za-z]+")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sums:
-    """What is known of contents of `size` bytes.
+    """The S3 properties of a file's content, valid while the file has `size` bytes.
 
-    :ivar etag: where it is not the MD5.
-    :ivar checksum: a name and its value in base64, as a client sent them.
-    :ivar upload: the multipart upload that they came by.
+    :ivar etag: the ETag, if it is not the MD5.
+    :ivar checksum: the algorithm and the base64 value, as the client sent them.
+    :ivar upload: the id of the multipart upload that created the file.
     """
 
     size: int
@@ -54,7 +61,7 @@ class Sums:
     upload: str = ""
 
     def to_metadata(self) -> dict[str, str]:
-        """Nothing where there is nothing to say."""
+        """Encode the properties as a metadata entry, or return no entry if none is set."""
         words = [f"size={self.size}"]
         if self.etag:
             words.append(f"etag={self.etag}")
@@ -66,7 +73,9 @@ class Sums:
 
     @classmethod
     def of(cls, stat: Stat) -> Sums:
-        """Those that hold for what a file has now."""
+        """Read the properties from a file's metadata, ignoring them if the file's size has
+        changed.
+        """
         words = dict(word.partition("=")[::2] for word in stat.metadata.get(SUMS, "").split(" "))
         if words.pop("size", "") != str(stat.size):
             return cls(size=stat.size)
@@ -76,40 +85,45 @@ class Sums:
 
 
 def etag_of(stat: Stat) -> str:
-    """Without its quotes. Of what came by another door and has no MD5 it is made of the digest;
-    the hyphen tells clients that it is none."""
+    """Return an object's ETag without quotes.
+
+    A file written without S3 may have no MD5. Its ETag is then derived from its digest, with a
+    hyphen so that clients do not take it for an MD5.
+    """
     if stat.is_folder:
         return EMPTY_MD5
     own = Sums.of(stat).etag if "etag=" in stat.metadata.get(SUMS, "") else ""
     return own or stat.md5 or f"{stat.digest[:32]}-{max(1, stat.chunk_count)}"
 
 
-def said_in(headers: Headers) -> Attributes:
-    """What a request says of the object that it makes.
+def attributes_in(headers: Headers) -> Attributes:
+    """Return the object attributes that a request's headers specify.
 
     :raises S3Error: if the user metadata is too large.
     """
-    said = Attributes(content_type=from_header(headers.get("content-type") or ""))
+    attributes = Attributes(content_type=from_header(headers.get("content-type") or ""))
     size = 0
     for name, _ in headers:
         if name.startswith(META):
             value = from_header(headers.get(name) or "")
-            said.metadata[name.removeprefix(META)] = value
+            attributes.metadata[name.removeprefix(META)] = value
             size += len(name) - len(META) + len(value.encode())
     if size > MAX_META_BYTES:
-        raise S3Error("MetadataTooLarge", f"user metadata has at most {MAX_META_BYTES} bytes")
-    for name in KEPT:
+        raise S3Error(
+            "MetadataTooLarge", f"user metadata exceeds the limit of {MAX_META_BYTES} bytes"
+        )
+    for name in STORED_HEADERS:
         value = headers.get(name) or ""
-        if name == "content-encoding":  # which also says how the body was framed
+        if name == "content-encoding":  # aws-chunked only describes the transfer
             codings = [one.strip() for one in value.split(",")]
             value = ", ".join(one for one in codings if one not in ("", "aws-chunked"))
         if value:
-            said.metadata[OURS + name] = from_header(value)
-    return said
+            attributes.metadata[S3_PREFIX + name] = from_header(value)
+    return attributes
 
 
 def headers_of(stat: Stat, *, with_checksum: bool = False) -> Iterator[tuple[str, str]]:
-    """What is said of an object to those who ask for it."""
+    """Yield the response headers that describe an object."""
     yield "ETag", f'"{etag_of(stat)}"'
     yield "Last-Modified", formatdate(int(stat.mtime), usegmt=True)
     yield "Accept-Ranges", "bytes"
@@ -117,14 +131,14 @@ def headers_of(stat: Stat, *, with_checksum: bool = False) -> Iterator[tuple[str
     yield "Content-Type", as_header(stat.content_type or standard)
     missing = 0
     for name, value in stat.metadata.items():
-        if name.startswith(OURS):
-            if name.removeprefix(OURS) in KEPT:
-                yield name.removeprefix(OURS).title(), as_header(value)
+        if name.startswith(S3_PREFIX):
+            if name.removeprefix(S3_PREFIX) in STORED_HEADERS:
+                yield name.removeprefix(S3_PREFIX).title(), as_header(value)
         elif _TOKEN.fullmatch(name):
             yield META + name, as_header(value)
         else:
             missing += 1
-    if missing:  # names that somebody gave by another door, and no header can have
+    if missing:  # metadata set without S3, whose names are not valid in headers
         yield "x-amz-missing-meta", str(missing)
     checksum = Sums.of(stat).checksum
     if with_checksum and checksum:

@@ -9,23 +9,23 @@ from filegrid.errors import GridError, NoSuchPath, one_line
 from filegrid.gateway.callers import Callers
 from filegrid.gateway.s3 import buckets
 from filegrid.gateway.s3.call import S3Call
-from filegrid.gateway.s3.errors import S3Error, of_grid
+from filegrid.gateway.s3.errors import S3Error, from_grid_error
 from filegrid.gateway.s3.hosts import reject_bucket_in_host
 from filegrid.gateway.s3.operations import find_operation
 from filegrid.gateway.s3.presigned import with_query_headers
-from filegrid.gateway.s3.request_body import Incoming
+from filegrid.gateway.s3.request_body import RequestBody
 from filegrid.gateway.s3.signature import read_claim
 from filegrid.gateway.s3.target import Target, read_target
 from filegrid.gateway.s3.xml_documents import error_document
-from filegrid.gateway.upload_expiry import Expiry
+from filegrid.gateway.upload_expiry import UploadExpiry
 from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.levels import Level
 
 
-class S3:
-    """Answers requests: a :data:`filegrid.http.messages.Handler`.
+class S3Router:
+    """The :data:`filegrid.http.messages.Handler` for S3 requests.
 
-    :param client: the gateway's own.
+    :param client: the gateway's own client.
     :param hosts: the host names in the gateway's certificate.
     """
 
@@ -34,26 +34,26 @@ class S3:
         self._runtime = client.runtime
         self._client = client
         self._callers = callers
-        self._expiry = Expiry()
+        self._expiry = UploadExpiry()
         self._is_ready = False
 
     async def __call__(self, request: Request) -> Answer:
-        """Whatever is wrong with a request, or the grid, is in the answer, as S3 says it."""
+        """Handle a request. Request errors and grid errors are returned as S3 error responses."""
         try:
             return await self._answer(request)
         except S3Error as error:
-            return _refusal(request, error)
-        except HttpError as error:  # the body breaks off
+            return _error_response(request, error)
+        except HttpError as error:  # the body was cut short
             code = "RequestTimeout" if error.status == 408 else "IncompleteBody"
-            return _refusal(request, S3Error(code, error.what))
+            return _error_response(request, S3Error(code, error.what))
         except GridError as error:
-            return _refusal(request, of_grid(error))
+            return _error_response(request, from_grid_error(error))
 
     async def _answer(self, request: Request) -> Answer:
-        if not self._is_ready:  # heads of the first release would drop metadata without a word
+        if not self._is_ready:  # heads of the first release would silently drop metadata
             await self._client.require_level(Level.RIGHTS)
             self._is_ready = True
-        call = await self._identify(request, read_target(request.target))
+        call = await self._authenticate(request, read_target(request.target))
         await reject_bucket_in_host(call, self._hosts)
         operation = find_operation(call.request, call.target)
         if call.target.bucket:
@@ -64,11 +64,17 @@ class S3:
             await buckets.require_bucket(call)
             raise S3Error("NoSuchKey", one_line(error), {"Key": call.target.key}) from error
 
-    async def _identify(self, request: Request, target: Target) -> S3Call:
-        """:raises S3Error: where the request does not prove whose it is."""
+    async def _authenticate(self, request: Request, target: Target) -> S3Call:
+        """Authenticate a request.
+
+        :raises S3Error: if it is unsigned, or its signature is invalid.
+        """
         claim = read_claim(request, target, self._runtime.wall_seconds())
         if claim is None:
-            raise S3Error("AccessDenied", "requests are signed; 'filegrid key add' makes a key")
+            raise S3Error(
+                "AccessDenied",
+                "the request must be signed; create an access key with 'filegrid key add'",
+            )
         scope = (claim.access_key, claim.date, claim.region)
         try:
             chain = claim.prove(await self._callers.signing_key(*scope))
@@ -82,11 +88,11 @@ class S3:
             target=target,
             region=claim.region,
             client=self._callers.acting_for(claim.access_key),
-            incoming=Incoming(request, payload, chain, self._runtime.threads),
+            incoming=RequestBody(request, payload, chain, self._runtime.threads),
         )
 
 
-def _refusal(request: Request, error: S3Error) -> Answer:
+def _error_response(request: Request, error: S3Error) -> Answer:
     headers = [*error.headers.items()]
     if error.status == 304:
         return Answer(status=304, headers=headers)

@@ -1,6 +1,7 @@
-"""Whose request this is: Signature version 4 of AWS, by header or by query.
+"""Verify AWS Signature Version 4, in the Authorization header or in a presigned URL.
 
-Pure. A claim is read first; whoever keeps the keys finds the one that it names; then it is proved.
+This module does no I/O. The caller parses a :class:`Claim`, looks up the key that it names, and
+then verifies it. See
 https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-authenticating-requests.html
 """
 
@@ -16,16 +17,16 @@ from functools import lru_cache
 from hashlib import sha256
 from time import gmtime, strftime, strptime
 
-from filegrid.gateway.s3.errors import S3Error, not_there
+from filegrid.gateway.s3.errors import S3Error, not_implemented
 from filegrid.gateway.s3.target import Target, encoded
 from filegrid.http.messages import Headers, Request
 
 ALGORITHM = "AWS4-HMAC-SHA256"
 
 MAX_SKEW_SECONDS = 15 * 60
-"""As S3 has it: for so long a request that somebody saw could be sent once more."""
+"""S3's limit on clock skew. It also bounds how long a captured request can be replayed."""
 MAX_EXPIRES_SECONDS = 7 * 24 * 3600
-"""As S3 has it, of links."""
+"""S3's maximum lifetime of a presigned URL."""
 
 UNSIGNED = "UNSIGNED-PAYLOAD"
 EMPTY_SHA256 = sha256(b"").hexdigest()
@@ -37,9 +38,9 @@ _CREDENTIAL = re.compile(r"([^/\s]{1,128})/([0-9]{8})/([^/\s]{1,64})/([^/\s]{1,3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Framing:
-    """How a body is sent in the chunks of `aws-chunked`.
+    """A variant of the `aws-chunked` encoding.
 
-    :ivar signed: whether each chunk has a signature, which goes on from that of the one before.
+    :ivar signed: whether each chunk has a signature, chained to that of the previous chunk.
     :ivar trailer: whether headers follow the last chunk.
     """
 
@@ -56,12 +57,12 @@ FRAMINGS: Mapping[str, Framing] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """What a request says of its sender. Nothing of it is proved before :meth:`prove`.
+    """The signature fields of a request. They are untrusted until :meth:`prove` succeeds.
 
-    :ivar date: and `region`: of the key that signs; the first as YYYYMMDD.
-    :ivar signed_at: as it was sent.
-    :ivar payload: what it says of its body: an SHA-256, :data:`UNSIGNED`, or a name of
-        :data:`FRAMINGS`.
+    :ivar date: the date of the signing key, as YYYYMMDD.
+    :ivar region: the region of the signing key.
+    :ivar signed_at: the request's timestamp, as it was sent.
+    :ivar payload: the payload hash: a SHA-256, :data:`UNSIGNED`, or a key of :data:`FRAMINGS`.
     """
 
     access_key: str
@@ -76,10 +77,12 @@ class Claim:
     def scope(self) -> str:
         return f"{self.date}/{self.region}/s3/aws4_request"
 
-    def prove(self, signing_key: bytes) -> Chain:
-        """:param signing_key: see :func:`filegrid.auth.access_keys.signing_key`.
-        :returns: what the signatures of the body's chunks go on from.
-        :raises S3Error: where the request was signed with another, or changed since.
+    def prove(self, signing_key: bytes) -> SignatureChain:
+        """Verify the request's signature.
+
+        :param signing_key: see :func:`filegrid.auth.access_keys.signing_key`.
+        :returns: the verifier for the signatures of the body's chunks.
+        :raises S3Error: if the request was signed with another key, or was modified after signing.
         """
         text = "\n".join(
             (ALGORITHM, self.signed_at, self.scope, sha256(self.canonical).hexdigest())
@@ -87,15 +90,15 @@ class Claim:
         if not _is_signed(signing_key, text, self.signature):
             raise S3Error(
                 "SignatureDoesNotMatch",
-                "the signature is not that of this request and key; check the secret key, and"
-                " whether something on the way changes requests",
+                "the signature does not match the request; check the secret key, and that no "
+                "proxy modifies requests",
                 {"AWSAccessKeyId": self.access_key, "StringToSign": text},
             )
-        return Chain(signing_key, self.signed_at, self.scope, self.signature)
+        return SignatureChain(signing_key, self.signed_at, self.scope, self.signature)
 
 
-class Chain:
-    """The signatures of a body's chunks, each made over the one before."""
+class SignatureChain:
+    """Verifies the signatures of a body's chunks. Each signature covers the previous one."""
 
     def __init__(self, signing_key: bytes, signed_at: str, scope: str, seed: str) -> None:
         self._signing_key = signing_key
@@ -103,19 +106,23 @@ class Chain:
         self._last = seed
 
     def check_chunk(self, digest: str, signature: str) -> None:
-        """:param digest: SHA-256 of the chunk.
-        :raises S3Error: where the signature is not the next one.
+        """Verify the signature of the next chunk.
+
+        :param digest: the SHA-256 of the chunk.
+        :raises S3Error: if the signature does not match.
         """
         self._check("PAYLOAD", f"{EMPTY_SHA256}\n{digest}", signature)
 
     def check_trailer(self, digest: str, signature: str) -> None:
-        """:param digest: SHA-256 of the headers behind the last chunk."""
+        """Verify the signature of the trailing headers, whose SHA-256 is `digest`."""
         self._check("TRAILER", digest, signature)
 
     def _check(self, kind: str, digests: str, signature: str) -> None:
         text = f"{ALGORITHM}-{kind}\n{self._of_all}\n{self._last}\n{digests}"
         if not _is_signed(self._signing_key, text, signature):
-            raise S3Error("SignatureDoesNotMatch", "a chunk of the body is not as it was signed")
+            raise S3Error(
+                "SignatureDoesNotMatch", "a chunk of the body does not match its signature"
+            )
         self._last = signature
 
 
@@ -125,10 +132,10 @@ def _is_signed(signing_key: bytes, text: str, signature: str) -> bool:
 
 
 def read_claim(request: Request, target: Target, now: float) -> Claim | None:
-    """Whom a request says it is of; None where it says nothing in this way.
+    """Parse a request's signature, or return None if the request is unsigned.
 
-    :param now: seconds since 1970.
-    :raises S3Error: where it says it badly, too early or too late.
+    :param now: the current time, in seconds since 1970.
+    :raises S3Error: if the signature is malformed, not yet valid, or expired.
     """
     header = request.headers.get("authorization")
     if header is not None and header.startswith("AWS4-"):
@@ -136,20 +143,22 @@ def read_claim(request: Request, target: Target, now: float) -> Claim | None:
     if "X-Amz-Algorithm" in target:
         return _by_query(request, target, now)
     if (header is not None and header.startswith("AWS ")) or "AWSAccessKeyId" in target:
-        raise not_there("signature version 2 (in boto3, Config(signature_version='s3v4') is 4)")
+        raise not_implemented(
+            "signature version 2 (for version 4 in boto3, use Config(signature_version='s3v4'))"
+        )
     return None
 
 
 def _by_header(request: Request, target: Target, header: str, now: float) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
-        raise not_there(f"the signature {algorithm[:40]}")
+        raise not_implemented(f"the signature algorithm {algorithm[:40]}")
     fields = dict(field.strip().partition("=")[::2] for field in rest.split(","))
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
     if credential is None or credential[4] != "s3":
         raise S3Error(
             "AuthorizationHeaderMalformed",
-            "Credential is ACCESS_KEY/YYYYMMDD/REGION/s3/aws4_request",
+            "Credential must be ACCESS_KEY/YYYYMMDD/REGION/s3/aws4_request",
         )
     payload = request.headers.get("x-amz-content-sha256")
     if payload is None:
@@ -159,8 +168,8 @@ def _by_header(request: Request, target: Target, header: str, now: float) -> Cla
     if skew_seconds > MAX_SKEW_SECONDS:
         raise S3Error(
             "RequestTimeTooSkewed",
-            f"the clocks of sender and gateway are {skew_seconds / 60:.0f} minutes apart; set the"
-            " one that is wrong",
+            f"the clocks of the client and the gateway are {skew_seconds / 60:.0f} minutes "
+            "apart; correct the one that is wrong",
             {
                 "RequestTime": signed_at,
                 "ServerTime": _iso(now),
@@ -176,23 +185,25 @@ def _by_query(request: Request, target: Target, now: float) -> Claim:
 
     algorithm = target.get("X-Amz-Algorithm")
     if algorithm != ALGORITHM:
-        raise not_there(f"the signature {algorithm[:40]}")
+        raise not_implemented(f"the signature algorithm {algorithm[:40]}")
     fields = {
         name: target.get(f"X-Amz-{name}") for name in ("Credential", "SignedHeaders", "Signature")
     }
     credential = _CREDENTIAL.fullmatch(fields["Credential"])
     if credential is None or credential[4] != "s3":
-        raise wrong("X-Amz-Credential is ACCESS_KEY/YYYYMMDD/REGION/s3/aws4_request")
+        raise wrong("X-Amz-Credential must be ACCESS_KEY/YYYYMMDD/REGION/s3/aws4_request")
     expires = target.get("X-Amz-Expires")
     if not re.fullmatch("[0-9]{1,6}", expires) or not 0 < int(expires) <= MAX_EXPIRES_SECONDS:
-        raise wrong(f"X-Amz-Expires is 1 to {MAX_EXPIRES_SECONDS} seconds")
+        raise wrong(f"X-Amz-Expires must be between 1 and {MAX_EXPIRES_SECONDS} seconds")
     signed_at = target.get("X-Amz-Date")
     since = _seconds(signed_at, credential[2])
     if now < since - MAX_SKEW_SECONDS:
-        raise S3Error("AccessDenied", "this link is not valid yet", {"ServerTime": _iso(now)})
+        raise S3Error(
+            "AccessDenied", "the presigned URL is not valid yet", {"ServerTime": _iso(now)}
+        )
     if now > since + int(expires):
         details = {"Expires": _iso(since + int(expires)), "ServerTime": _iso(now)}
-        raise S3Error("AccessDenied", "this link has expired", details)
+        raise S3Error("AccessDenied", "the presigned URL has expired", details)
     payload = request.headers.get("x-amz-content-sha256")
     return _claim(request, target, credential, fields, signed_at, payload or UNSIGNED)
 
@@ -207,8 +218,8 @@ def _claim(
 ) -> Claim:
     if payload != UNSIGNED and payload not in FRAMINGS and not _SHA256.fullmatch(payload):
         if payload.startswith("STREAMING-"):
-            raise not_there(payload[:80])
-        raise S3Error("InvalidArgument", f"x-amz-content-sha256 is an SHA-256 or {UNSIGNED}")
+            raise not_implemented(payload[:80])
+        raise S3Error("InvalidArgument", f"x-amz-content-sha256 must be a SHA-256 or {UNSIGNED}")
     names = fields.get("SignedHeaders", "").split(";")
     if len(set(names)) < len(names):  # each repetition would copy the header's value again
         raise S3Error("AuthorizationHeaderMalformed", "SignedHeaders lists a header more than once")
@@ -225,21 +236,23 @@ def _claim(
 
 
 def _check_signed(headers: Headers, names: list[str]) -> None:
-    """Whoever sees a request could send it elsewhere, or with other headers, were they not signed.
+    """Require that Host and all ``x-amz-`` headers are signed.
 
-    :raises S3Error: which names them.
+    Otherwise a captured request could be replayed to another host or with other headers.
+
+    :raises S3Error: listing the unsigned headers.
     """
     wanted = {name for name, _ in headers if name.startswith("x-amz-")} | {"host"}
     if missing := sorted(wanted.difference(names)):
         raise S3Error(
             "AccessDenied",
-            "there are headers that were not signed",
+            "the request has headers that must be signed, but are not",
             {"HeadersNotSigned": ", ".join(missing)},
         )
 
 
 def _canonical(request: Request, target: Target, names: list[str], payload: str) -> bytes:
-    """The request as both ends write it, whatever was percent-encoded on the way."""
+    """Build the canonical request, which does not depend on how the URL was percent-encoded."""
     pairs = sorted(
         (encoded(name), encoded(value))
         for name, value in target.parameters
@@ -267,26 +280,31 @@ def _value(headers: Headers, name: str) -> bytes:
     return b",".join(values)
 
 
-@lru_cache(maxsize=16)  # many requests have the same second, and reading it takes a while
+@lru_cache(maxsize=16)  # parsing is slow, and many requests share a timestamp
 def _seconds(signed_at: str, date: str) -> int:
-    """:raises S3Error: where it is no time, or not of that date."""
+    """Parse a request's timestamp into seconds since 1970.
+
+    :raises S3Error: if it is malformed, or is not on `date`.
+    """
     try:
         if len(signed_at) != len("YYYYMMDDThhmmssZ"):
             raise ValueError
         seconds = timegm(strptime(signed_at, _TIME))
     except ValueError:
-        raise S3Error("AccessDenied", "X-Amz-Date is YYYYMMDDThhmmssZ") from None
+        raise S3Error("AccessDenied", "X-Amz-Date must have the form YYYYMMDDThhmmssZ") from None
     if not signed_at.startswith(date):
-        raise S3Error("AccessDenied", "X-Amz-Date and the date of the credential are not one day")
+        raise S3Error("AccessDenied", "X-Amz-Date does not match the date in the credential")
     return seconds
 
 
 def _of_date(date: str | None) -> str:
-    """What the header Date says, which some sign instead; empty where it says nothing."""
+    """Convert the Date header, which some clients sign, to X-Amz-Date's format. Return "" if it is
+    invalid.
+    """
     parsed = parsedate(date) if date else None
     try:
         return strftime(_TIME, parsed) if parsed else ""
-    except (ValueError, OverflowError):  # the 32nd, say
+    except (ValueError, OverflowError):  # for example, day 32
         return ""
 
 

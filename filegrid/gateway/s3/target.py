@@ -1,7 +1,7 @@
-"""What a request names: a bucket, a key, and the parameters behind them.
+"""Parse the URL of an S3 request into a bucket, a key and query parameters.
 
-All is read from the target as it was sent. Nothing is normalised: `a//b` and `a/b` are two keys,
-and one that a tree cannot hold is refused rather than changed.
+Nothing is normalized: `a//b` and `a/b` are different keys. A key that is not a valid grid path is
+rejected rather than changed.
 """
 
 from __future__ import annotations
@@ -16,19 +16,22 @@ from filegrid.gateway.s3.errors import S3Error
 from filegrid.model import MAX_NAME_BYTES, UPLOADS, join_path, split_path
 
 MAX_KEY_BYTES = 1024
-"""As S3 has it."""
+"""S3's maximum key length."""
 
 UNRESERVED = "-_.~"
-"""With letters and digits all that is not percent-encoded where requests are signed."""
+"""The characters, besides letters and digits, that signatures do not percent-encode."""
 
 _BROKEN = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Target:
-    """:ivar bucket: and `key`: decoded; both may be empty.
-    :ivar raw_path: its bytes, decoded.
-    :ivar parameters: names and values in the order in which they came, decoded.
+    """The parsed URL of an S3 request. All fields are percent-decoded.
+
+    :ivar bucket: the bucket name, which may be empty.
+    :ivar key: the object key, which may be empty.
+    :ivar raw_path: the whole path as bytes.
+    :ivar parameters: the query's names and values, in their original order.
     """
 
     bucket: str
@@ -41,9 +44,9 @@ class Target:
         return any(one == wanted for one, _ in self.parameters)
 
     def get(self, name: str, default: str = "") -> str:
-        """The first value of a parameter.
+        """Return the first value of a query parameter.
 
-        :raises S3Error: where it is no text.
+        :raises S3Error: if it is not UTF-8.
         """
         wanted = name.encode()
         for one, value in self.parameters:
@@ -51,29 +54,37 @@ class Target:
                 return _text(value)
         return default
 
-    def number(self, name: str, default: int, most: int) -> int:
-        """A parameter that counts something; what is above `most` counts as that.
+    def number(self, name: str, default: int, maximum: int) -> int:
+        """Return an integer query parameter, capped at `maximum`.
 
-        :raises S3Error: where it is no number, or a negative one.
+        :raises S3Error: if it is not a non-negative integer.
         """
         text = self.get(name)
         if not text:
             return default
         if not re.fullmatch(r"[0-9]{1,10}", text):
-            raise S3Error("InvalidArgument", f"{name} is a number from 0 on, not {text[:100]!r}")
-        return min(int(text), most)
+            raise S3Error(
+                "InvalidArgument", f"{name} must be a non-negative integer, not {text[:100]!r}"
+            )
+        return min(int(text), maximum)
 
 
 def read_target(target: bytes) -> Target:
-    """:raises S3Error: where it is malformed."""
+    """Parse a request target.
+
+    :raises S3Error: if it is malformed.
+    """
     path, _, query = target.partition(b"?")
     if not path.startswith(b"/"):
-        raise S3Error("InvalidURI", "the target of a request begins with a slash")
+        raise S3Error("InvalidURI", "the request path must start with a slash")
     if _BROKEN.search(target):
-        raise S3Error("InvalidURI", "a percent sign is followed by two hexadecimal digits")
+        raise S3Error(
+            "InvalidURI", "a percent sign in the URL must be followed by two hexadecimal digits"
+        )
     raw_path = unquote_to_bytes(path)
     bucket, _, key = _text(raw_path[1:]).partition("/")
-    # A plus is a space, as in forms: so do all whom clients were tried with.
+    # A plus sign means a space, as in HTML forms and in the servers that clients are tested
+    # against.
     pairs = [pair.replace(b"+", b" ").partition(b"=") for pair in query.split(b"&") if pair]
     parameters = [(unquote_to_bytes(name), unquote_to_bytes(value)) for name, _, value in pairs]
     return Target(bucket=bucket, key=key, raw_path=raw_path, parameters=parameters)
@@ -83,46 +94,48 @@ def _text(data: bytes) -> str:
     try:
         return data.decode()
     except UnicodeDecodeError:
-        raise S3Error("InvalidURI", "names and parameters are UTF-8") from None
+        raise S3Error(
+            "InvalidURI", "bucket names, keys and query parameters must be UTF-8"
+        ) from None
 
 
 def encoded(data: bytes, safe: str = "") -> str:
-    """Percent-encoded as signatures and `encoding-type=url` have it."""
+    """Percent-encode bytes as signatures and `encoding-type=url` require."""
     return quote(data, safe=UNRESERVED + safe)
 
 
 def bucket_path(bucket: str) -> str:
-    """The folder that a bucket is.
+    """Return the path of a bucket's folder.
 
-    :raises S3Error: where it cannot be one.
+    :raises S3Error: if the bucket name is invalid.
     """
     try:
         (name,) = split_path(f"/{bucket}")
-    except ValueError:  # which InvalidPath is, too
+    except ValueError:  # includes InvalidPath
         name = ""
     if not name or name.startswith("."):
         raise S3Error(
             "InvalidBucketName",
-            f"{bucket[:100]!r} is no bucket: that is a folder at the top of the grid, whose name"
-            f" has at most {MAX_NAME_BYTES} bytes and does not begin with a dot",
+            f"{bucket[:100]!r} is not a valid bucket name; it must be a top-level folder name of "
+            f"at most {MAX_NAME_BYTES} bytes that does not start with a dot",
         )
     return f"/{name}"
 
 
 def key_path(bucket: str, key: str) -> str:
-    """The path of a file that a key names; one slash at its end, which names a folder, is left out.
+    """Return the grid path of a key, without the trailing slash of a folder's key.
 
-    :raises S3Error: where a tree cannot hold such a key.
+    :raises S3Error: if the key is not a valid grid path.
     """
     folder = bucket_path(bucket)
     if len(key.encode()) > MAX_KEY_BYTES:
-        raise S3Error("KeyTooLongError", f"a key has at most {MAX_KEY_BYTES} bytes")
+        raise S3Error("KeyTooLongError", f"the key exceeds the limit of {MAX_KEY_BYTES} bytes")
     try:
         names = split_path(f"{folder}/{key}")
     except InvalidPath as error:
         raise S3Error(
-            "InvalidArgument", f"a key is a path in a tree of folders: {error.what}"
+            "InvalidArgument", f"the key is not a valid file path: {error.what}"
         ) from None
     if UPLOADS in names:
-        raise S3Error("InvalidArgument", f"{UPLOADS} is where uploads in parts lie")
+        raise S3Error("InvalidArgument", f"the name {UPLOADS} is reserved for multipart uploads")
     return join_path(names)

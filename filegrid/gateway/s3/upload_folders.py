@@ -1,10 +1,10 @@
-"""Where uploads in parts lie until they are complete: in the grid itself, so that any gateway can
-go on with any of them, and out of the sight of S3.
+"""Locate the folders that hold incomplete multipart uploads.
 
-Each has a folder of its own, `.s3-uploads/ID`, beside what its key lies in: in the bucket, or where
-the key that asks may not write there, in the first folder below it where it may. The first number
-of the id says how many folders down the path of the object that is. The parts are the files in it,
-and the folder's attributes say what the object is to be.
+Uploads are stored in the grid, so that any gateway can continue them, and are hidden from S3
+listings. Each has its own folder, `.s3-uploads/ID`, in the highest folder on the object's path that
+the access key may write to, normally the bucket. The first number of the id is the depth of that
+folder. The parts are the files in the upload's folder, and the folder's attributes are those of the
+future object.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from filegrid.errors import NoSuchPath, NotAFolder
 from filegrid.gateway.s3.buckets import require_bucket
 from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.properties import OURS
+from filegrid.gateway.s3.properties import S3_PREFIX
 from filegrid.model import UPLOADS
 
-KEY = f"{OURS}key"
-ALGORITHM = f"{OURS}checksum-algorithm"
-TYPE = f"{OURS}checksum-type"
+KEY = f"{S3_PREFIX}key"
+ALGORITHM = f"{S3_PREFIX}checksum-algorithm"
+TYPE = f"{S3_PREFIX}checksum-type"
 """Metadata of an upload's folder that describes the upload rather than the future object."""
 
 _HIDDEN = f"/{UPLOADS}/"
@@ -30,17 +30,17 @@ _ID = re.compile(r"([1-9][0-9]{0,3})-[0-9a-f]{24}")
 
 
 def is_hidden(path: str) -> bool:
-    """:param path: of a file, or of a folder with a slash behind it."""
+    """Return whether a path is within an uploads folder. A folder's path must end with a slash."""
     return _HIDDEN in path
 
 
-def behind_hidden(path: str) -> str:
-    """After which key to go on where `path` is hidden, to miss all that is hidden with it."""
+def after_hidden(path: str) -> str:
+    """Return a listing cursor that skips the whole uploads folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN)] + "\U0010ffff"
 
 
 def uploads_around(path: str) -> str:
-    """The folder for which `path` is hidden."""
+    """Return the uploads folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN) - 1]
 
 
@@ -61,20 +61,24 @@ async def find_upload(call: S3Call) -> Stat:
 
 
 def depths(path: str) -> range:
-    """How many folders down the path of a file the uploads to it may lie: in the topmost one, if it
-    is in any, or below it."""
+    """Return the depths at which uploads to a file may be stored: from its top-level folder to its
+    parent.
+
+    For a file in the root folder, the only depth is 0.
+    """
     most = path.count("/") - 1
     return range(min(1, most), most + 1)
 
 
 def at_depth(path: str, depth: int) -> str:
-    """Where the uploads lie that belong to the first `depth` folders of a path."""
+    """Return the uploads folder below the first `depth` folders of a path."""
     return "/".join(path.split("/")[: depth + 1]) + f"/{UPLOADS}"
 
 
 def no_upload(upload_id: str) -> S3Error:
     return S3Error(
         "NoSuchUpload",
-        "this key has no such upload; it may have been completed or aborted, or have expired",
+        "the upload does not exist for this key; it may have been completed or aborted, or have "
+        "expired",
         {"UploadId": upload_id},
     )

@@ -1,4 +1,4 @@
-"""Uploads in parts: begun, listed, given up. See :mod:`filegrid.gateway.s3.upload_folders`."""
+"""Create, list and abort multipart uploads. See :mod:`filegrid.gateway.s3.upload_folders`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from filegrid.gateway.s3.checksums import PREFIX, elements, multipart_type, requ
 from filegrid.gateway.s3.conditions import parse_seconds, precondition_failed
 from filegrid.gateway.s3.copy_sources import size_of
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.listings import Names
-from filegrid.gateway.s3.object_store import make_one, parent_of, tidy_if_allowed
+from filegrid.gateway.s3.listings import KeyFormatter
+from filegrid.gateway.s3.object_store import create_folder, parent_of, try_prune_folders
 from filegrid.gateway.s3.parts import MAX_PARTS
-from filegrid.gateway.s3.properties import Sums, etag_of, said_in
+from filegrid.gateway.s3.properties import Sums, attributes_in, etag_of
 from filegrid.gateway.s3.upload_folders import (
     ALGORITHM,
     KEY,
@@ -33,22 +33,27 @@ MAX_LISTED = 1000
 
 
 async def create_upload(call: S3Call) -> Answer:
-    said = said_in(call.request.headers)
+    attributes = attributes_in(call.request.headers)
     if call.target.key.endswith("/"):
-        raise S3Error("InvalidArgument", "a key that ends with a slash is a folder")
-    said.metadata[KEY] = call.target.key
+        raise S3Error(
+            "InvalidArgument",
+            "a key that ends with a slash is a folder, and cannot be uploaded in parts",
+        )
+    attributes.metadata[KEY] = call.target.key
     algorithm = requested_algorithm(call.request.headers)
     kind = (call.request.headers.get(f"{PREFIX}type") or "").upper()
     headers = []
     if algorithm is not None:
         kind = multipart_type(algorithm, kind)
-        said.metadata[ALGORITHM] = algorithm
+        attributes.metadata[ALGORITHM] = algorithm
         headers = [(f"{PREFIX}algorithm", algorithm.upper()), (f"{PREFIX}type", kind)]
-    said.metadata[TYPE] = kind
+    attributes.metadata[TYPE] = kind
     await require_bucket(call)
     target, client = call.target, call.client
     tag = f"{client.runtime.random.getrandbits(64):016x}"
-    folder = await begin_upload(client, call.path, tag, lambda path: make_one(client, path, said))
+    folder = await begin_upload(
+        client, call.path, tag, lambda path: create_folder(client, path, attributes)
+    )
     answer = xml(
         "InitiateMultipartUploadResult",
         {"Bucket": target.bucket, "Key": target.key, "UploadId": folder.rpartition("/")[2]},
@@ -65,21 +70,21 @@ async def abort_upload(call: S3Call) -> Answer:
         await call.client.remove(upload.path, recursive=True, now=True)
     except NoSuchPath:
         raise no_upload(upload.name) from None
-    await tidy_if_allowed(call.client, parent_of(upload.path))
+    await try_prune_folders(call.client, parent_of(upload.path))
     return Answer(status=204)
 
 
 async def list_parts(call: S3Call) -> Answer:
     target, upload = call.target, await find_upload(call)
-    most = target.number("max-parts", MAX_LISTED, MAX_LISTED)
+    limit = target.number("max-parts", MAX_LISTED, MAX_LISTED)
     marker = target.number("part-number-marker", 0, MAX_PARTS)
     try:
         found, more = await call.client.list_page(upload.path, f"{marker:05d}" if marker else "")
     except NoSuchPath:
         raise no_upload(upload.name) from None
-    found = [one for one in found if one.name.isdigit()]  # what else there is comes behind them
-    parts = found[:most]
-    is_cut = len(found) > most or (more is not None and more.isdigit())
+    found = [one for one in found if one.name.isdigit()]  # other names sort after the parts
+    parts = found[:limit]
+    is_cut = len(found) > limit or (more is not None and more.isdigit())
     return xml(
         "ListPartsResult",
         {
@@ -89,7 +94,7 @@ async def list_parts(call: S3Call) -> Answer:
             **_checksum_choice(upload),
             "PartNumberMarker": marker,
             "NextPartNumberMarker": int(parts[-1].name) if is_cut and parts else None,
-            "MaxParts": most,
+            "MaxParts": limit,
             "IsTruncated": is_cut,
             "Part": [_describe(part) for part in parts],
             "Initiator": OWNER,
@@ -119,32 +124,34 @@ def _describe(part: Stat) -> dict[str, str | int]:
 
 
 async def list_uploads(call: S3Call) -> Answer:
-    """Those of the bucket, and of the folders that the prefix names: see
-    :mod:`filegrid.gateway.s3.upload_folders`."""
+    """Handle ListMultipartUploads for the uploads stored in the bucket and in the prefix's folders.
+
+    See :mod:`filegrid.gateway.s3.upload_folders`.
+    """
     await require_bucket(call)
-    target, names = call.target, Names(call)
+    target, names = call.target, KeyFormatter(call)
     prefix, delimiter = target.get("prefix"), target.get("delimiter")
     marker = (target.get("key-marker"), target.get("upload-id-marker"))
-    most = target.number("max-uploads", MAX_LISTED, MAX_LISTED)
+    limit = target.number("max-uploads", MAX_LISTED, MAX_LISTED)
     found: dict[tuple[str, str], float | None] = {}
-    """Key and id of each, and when it began; a group has no id, and did not begin."""
+    """The start time of each upload, by key and id. A common prefix has an empty id and no time."""
     below = f"{call.bucket}/{prefix}"
     for depth in depths(below):
         with suppress(NoSuchPath, NotPermitted):
             async for one in call.client.listdir(at_depth(below, depth)):
-                key = one.metadata.get(KEY)  # the page's have none
+                key = one.metadata.get(KEY)  # uploads from the web page have no key
                 if key is None or not key.startswith(prefix):
                     continue
-                if not _is_behind((key, one.name), marker):
+                if not _is_after((key, one.name), marker):
                     continue
                 at = key.find(delimiter, len(prefix)) if delimiter else -1
                 group = key[: at + len(delimiter)] if at >= 0 else ""
                 if not group:
                     found[key, one.name] = one.mtime
-                elif group != marker[0]:  # it was on the page before
+                elif group != marker[0]:  # otherwise the previous page listed it
                     found[group, ""] = None
-    shown = sorted(found)[:most]
-    is_cut = len(found) > most > 0
+    shown = sorted(found)[:limit]
+    is_cut = len(found) > limit > 0
     return xml(
         "ListMultipartUploadsResult",
         {
@@ -156,7 +163,7 @@ async def list_uploads(call: S3Call) -> Answer:
             "Prefix": names.text(prefix),
             "Delimiter": names.text(delimiter) or None,
             "EncodingType": "url" if names.is_encoded else None,
-            "MaxUploads": most,
+            "MaxUploads": limit,
             "IsTruncated": is_cut,
             "Upload": [
                 {
@@ -175,6 +182,8 @@ async def list_uploads(call: S3Call) -> Answer:
     )
 
 
-def _is_behind(upload: tuple[str, str], marker: tuple[str, str]) -> bool:
-    """Without the id of an upload a marker is behind all of its key."""
+def _is_after(upload: tuple[str, str], marker: tuple[str, str]) -> bool:
+    """Return whether an upload sorts after a marker. A marker without an id skips all uploads of
+    its key.
+    """
     return upload > marker if marker[1] else upload[0] > marker[0] or not marker[0]

@@ -1,6 +1,6 @@
-"""The documents of S3: XML that goes out and XML that comes in.
+"""Write and parse the XML documents of S3.
 
-What goes out is made of nested values, so that whatever a name holds is escaped in one place.
+Responses are built from nested values, so that all text is escaped in one place.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from xml.sax.saxutils import escape
 from filegrid.gateway.s3.errors import S3Error
 
 Value: TypeAlias = "str | int | bool | Mapping[str, Value] | Iterable[Mapping[str, Value]] | None"
-"""What an element holds: text, elements, or, where it is there several times, what each holds."""
+"""The content of an element: a scalar, child elements by name, or a list for a repeated element."""
 
 DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 
@@ -37,11 +37,11 @@ Expat builds all attributes of a tag before it reports any, so counting them is 
 
 _PLAIN = re.compile("[ -%'-;=?-~]*")
 _UNFIT = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff\ud800-\udfff]")
-"""XML 1.0 has no way to write them; who needs them asks for `encoding-type=url`."""
+"""Matches characters that XML 1.0 cannot represent. Clients get them with `encoding-type=url`."""
 
 
 def document(name: str, value: Value, namespace: str = NAMESPACE) -> bytes:
-    """A whole document. Elements whose value is None are left out."""
+    """Serialize a document. Elements whose value is None are omitted."""
     pieces = [f'<{name} xmlns="{namespace}">' if namespace else f"<{name}>"]
     if isinstance(value, Mapping):
         for child, inner in value.items():
@@ -53,7 +53,7 @@ def document(name: str, value: Value, namespace: str = NAMESPACE) -> bytes:
 
 
 def _write(name: str, value: Value, pieces: list[str]) -> None:
-    """Listings have thousands of these: what is the most frequent comes first."""
+    """Append an element to `pieces`. The most common type is tested first, for large listings."""
     if isinstance(value, str):
         pieces.append(f"<{name}>{_escaped(value)}</{name}>")
     elif value is None:
@@ -79,7 +79,7 @@ def _escaped(text: str) -> str:
 
 
 def error_document(error: S3Error, resource: str = "") -> bytes:
-    """:param resource: the path that was asked for."""
+    """Serialize an error response. `resource` is the requested path."""
     details = {"Code": error.code, "Message": error.message, "Resource": resource, **error.details}
     return document("Error", details, namespace="")
 
@@ -157,5 +157,5 @@ def _refused(what: str) -> S3Error:
 
 
 def text_of(element: Element, name: str) -> str:
-    """What a child holds; empty where there is none."""
+    """Return the text of a child element, or "" if there is none."""
     return element.findtext(name) or ""

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from xml.etree.ElementTree import Element, fromstring
 
 from filegrid.gateway.callers import Callers
-from filegrid.gateway.s3.router import S3
+from filegrid.gateway.s3.router import S3Router
 from filegrid.http.messages import Request
 from filegrid.model import Role
 from filegrid.runtime import Bytes
@@ -52,7 +52,7 @@ class S3Case(GridCase):
         self.operator = self.new_client("operator", role=Role.OPERATOR)
         self.gateway = self.new_client("gateway-1", role=Role.GATEWAY)
         self.callers = Callers(self.gateway)
-        self.s3 = S3(self.gateway, self.callers, ["grid.example"])
+        self.s3 = S3Router(self.gateway, self.callers, ["grid.example"])
         self.key = self.run_(self.operator.accounts.add_key("tester"))
         self.run_(self.client.mkdir("/photos"))
 

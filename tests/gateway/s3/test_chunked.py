@@ -18,7 +18,7 @@ from filegrid.auth.access_keys import signing_key
 from filegrid.gateway.s3 import checksums
 from filegrid.gateway.s3.chunked import MAX_LINE_BYTES, ChunkedBody
 from filegrid.gateway.s3.errors import S3Error
-from filegrid.gateway.s3.signature import ALGORITHM, EMPTY_SHA256, Chain
+from filegrid.gateway.s3.signature import ALGORITHM, EMPTY_SHA256, SignatureChain
 
 # The example of AWS's documentation for signed chunks (sigv4-streaming.html).
 KEY = "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
@@ -31,8 +31,8 @@ SIGNATURES = (
 )
 
 
-def chain() -> Chain:
-    return Chain(signing_key(KEY, "20130524", "us-east-1", "s3"), SIGNED_AT, SCOPE, SEED)
+def chain() -> SignatureChain:
+    return SignatureChain(signing_key(KEY, "20130524", "us-east-1", "s3"), SIGNED_AT, SCOPE, SEED)
 
 
 def example() -> bytes:

@@ -10,7 +10,7 @@ from botocore import xform_name
 from botocore.exceptions import ClientError
 
 from filegrid.gateway.s3.operations import DEFAULTS, OPERATIONS
-from filegrid.gateway.s3.properties import KEPT
+from filegrid.gateway.s3.properties import STORED_HEADERS
 from tests.gateway.s3.sdk import SdkCase
 
 IMPLEMENTED = {operation.name: operation for operation in OPERATIONS}
@@ -18,7 +18,7 @@ IMPLEMENTED = {operation.name: operation for operation in OPERATIONS}
 OTHER_SERVICES = {"ListDirectoryBuckets", "WriteGetObjectResponse"}
 """These are signed for another service, and so are rejected before they are routed."""
 
-STANDARD_HEADERS = {*KEPT, "content-type", "content-length", "content-md5", "range"}
+STANDARD_HEADERS = {*STORED_HEADERS, "content-type", "content-length", "content-md5", "range"}
 """HTTP headers that the handlers implement and the router does not check."""
 
 LONG_AGO = datetime(2001, 1, 1, tzinfo=timezone.utc)

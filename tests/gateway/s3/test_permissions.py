@@ -92,7 +92,7 @@ class Rights(S3Case):
     def test_forgotten_upload(self) -> None:
         """An upload that is never completed is given back also where its key has only a folder."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
-        self.patch(upload_expiry, "LOOK_SECONDS", 5.0)
+        self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         self.store("ada/own")
         self.grant("change", "/photos/ada")
         self.assertEqual(self.ask("POST", "/photos/ada/x", [("uploads", "")]).status, 200)

@@ -133,7 +133,7 @@ class Uploads(S3Case):
 
     def test_slow(self) -> None:
         """What takes long is answered all the same, with blanks at first."""
-        self.patch(long_requests, "PATIENCE_SECONDS", 0.0001)
+        self.patch(long_requests, "KEEPALIVE_SECONDS", 0.0001)
         upload = self.begin_upload("slow")
         etag = self.send_part("slow", upload, 1, b"data")
         got = self.complete("slow", upload, [(1, etag)])
@@ -211,7 +211,7 @@ class Uploads(S3Case):
     def test_forgotten(self) -> None:
         """An upload that is never completed is given back after its time."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
-        self.patch(upload_expiry, "LOOK_SECONDS", 5.0)
+        self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         old = self.begin_upload("old")
         self.send_part("old", old, 1, b"1")
         self.grid.advance(31)

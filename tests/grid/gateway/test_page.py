@@ -20,7 +20,7 @@ from filegrid.gateway.page.local import LocalPage
 from filegrid.gateway.page.local_user import LocalUser
 from filegrid.gateway.page.router import CHECK_SECONDS, PageRouter
 from filegrid.gateway.page.sessions import COOKIE
-from filegrid.gateway.status_request import Glance
+from filegrid.gateway.status_request import StatusPoller
 from filegrid.http.messages import Answer, BytesBody, Headers, HttpError, Request
 from filegrid.http.statuses import answer_to
 from filegrid.model import Identity, Role
@@ -46,7 +46,7 @@ class PageCase(GridCase):
         callers = Callers(client)
         self.addCleanup(lambda: self.run_(client.close()))
         self.addCleanup(lambda: self.run_(callers.close()))
-        glance = Glance(client)
+        glance = StatusPoller(client)
         page = PageRouter(client, sessions.Sessions(client, callers), glance)
         self.addCleanup(lambda: self.run_(glance.stop()))
         self.addCleanup(lambda: self.run_(page.lookout.stop()))
@@ -395,7 +395,7 @@ class Uploads(PageCase):
         """A large file that never came whole is given back after its time, wherever it was to be,
         once somebody looks at anything in the same folder at the top."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
-        self.patch(upload_expiry, "LOOK_SECONDS", 5.0)
+        self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         cookie = self.log_in()
         self.run_(self.client.mkdir("/docs/a/b", parents=True))
         for path, looks in (("/docs/a/b/large", "/page/list/docs"), ("/large", "/page/list/")):
@@ -555,7 +555,7 @@ class OnOneMachine(PageCase):
         self.put("/a", b"hello", replication=5)
         identity = Identity("simulated", Role.OPERATOR, "ops")
         owner = LocalUser(self.operator, identity, "127.0.0.1:8000")
-        page = PageRouter(self.operator, owner, Glance(self.operator))
+        page = PageRouter(self.operator, owner, StatusPoller(self.operator))
         here = [("host", "127.0.0.1:8000")]
 
         def ask(what: str, body: Any, headers: Fields) -> Answer:

@@ -12,7 +12,7 @@ from filegrid.client.grid import GridClient
 from filegrid.client.watch import Change
 from filegrid.client.write.upload import Upload
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
-from filegrid.gateway.shares import Shares
+from filegrid.gateway.shares import ShareLinks
 from filegrid.head.service import Head
 from filegrid.http.messages import BytesBody, Headers, HttpError, Request
 from filegrid.http.statuses import answer_to
@@ -34,7 +34,7 @@ class SharesCase(GridCase):
         self.gateway = self.new("gateway-1", Role.GATEWAY)
         self.operator = self.new("root", Role.OPERATOR)
         self.ann = self.new("ann")
-        self.shares = Shares(self.gateway)
+        self.shares = ShareLinks(self.gateway)
         self.run_(self.client.mkdir("/home/ann/trip/day one", parents=True))
         self.put("/home/ann/trip/day one/a&b.txt", b"hello")
         self.put("/home/ann/trip/<b>.html", b"<script>alert(1)</script>", content_type="text/html")
