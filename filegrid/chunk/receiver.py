@@ -19,7 +19,7 @@ from filegrid.model import Chunk, ChunkId, Digest
 from filegrid.net.rpc.exchange import Exchange
 from filegrid.net.rpc.flow_control import Brake, BrakeHandle, Signal
 from filegrid.net.rpc.link import Link
-from filegrid.net.tasks import claimed, shielded
+from filegrid.net.tasks import release_if_cancelled, shielded
 from filegrid.protocol.connection import DataReceived
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Data
@@ -54,7 +54,7 @@ async def begin(
     the writer is discarded. Otherwise it would hold its space and block the chunk id forever.
     """
     beginning = threads.run(store.begin, chunk_id, origin, most_bytes)
-    return await claimed(beginning, lambda writer: threads.run(writer.discard))
+    return await release_if_cancelled(beginning, lambda writer: threads.run(writer.discard))
 
 
 def receiver_for(

@@ -24,7 +24,7 @@ from filegrid.errors import GridError, IntegrityError, InternalError, NoSuchChun
 from filegrid.model import Chunk, ChunkId
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Bytes, Disk, File
-from filegrid.storage.disk import grid_errors, whole_or_gone
+from filegrid.storage.disk import grid_errors, remove_on_error
 
 SEGMENT_BYTES = 64 * 1024 * 1024
 """The size of a full segment. It bounds both the scan at startup and one compaction."""
@@ -191,7 +191,7 @@ class Segments:
         data = b""
         with suppress(OSError), closing(self._disk.open(where.path)) as file:
             data = file.pread(entry.end - entry.record_at, entry.record_at)
-        with whole_or_gone(self._disk, target):  # so that a retry can create it
+        with remove_on_error(self._disk, target):  # so that a retry can create it
             with closing(self._disk.create(target)) as aside:
                 aside.pwrite([data], 0)
                 aside.datasync()
@@ -201,7 +201,7 @@ class Segments:
         return True
 
     def compact(self, most_bytes: int, available_bytes: int) -> tuple[bool, list[Chunk]]:
-        """Move up to `max_bytes` out of the emptiest segment, if any is worth compacting.
+        """Move up to `most_bytes` out of the emptiest segment, if any is worth compacting.
 
         :param available_bytes: the space available for new chunks. If it is low, fewer holes are
             tolerated.

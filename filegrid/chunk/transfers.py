@@ -36,7 +36,7 @@ from filegrid.net.rpc.calls import Caller, answers
 from filegrid.net.rpc.dial import DataPool
 from filegrid.net.rpc.exchange import Exchange, expect
 from filegrid.net.rpc.link import Link
-from filegrid.net.tasks import claimed, shielded
+from filegrid.net.tasks import release_if_cancelled, shielded
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import frame_pb2, head_pb2
 from filegrid.runtime import Bytes, Runtime
@@ -275,7 +275,7 @@ class Transfers:
         offset, end = request.offset, request.offset + request.length
         most = self._meter.share_bytes(MAX_BATCH_BYTES)
         for_repair = caller.peer.role is Role.CHUNK
-        reader = await claimed(run(self._open, chunk, for_repair), ChunkReader.close)
+        reader = await release_if_cancelled(run(self._open, chunk, for_repair), ChunkReader.close)
         reading: Deferred[bytes] = succeed(b"")
         try:
             if not request.without_digests:
@@ -350,7 +350,7 @@ class Transfers:
         chunk = self._find(request.chunk_id)
         for_repair = caller.peer.role is Role.CHUNK
         opening = self._runtime.threads.run(self._open, chunk, for_repair)
-        reader = await claimed(opening, ChunkReader.close)
+        reader = await release_if_cancelled(opening, ChunkReader.close)
         if reader.shares_file and self._tickets.needs_ticket(caller.peer):
             reader.close()
             raise NotPermitted(

@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 
 from filegrid.net.tasks import Tasks
 from filegrid.runtime import Disk, Runtime
-from filegrid.storage.disk import whole_or_gone
+from filegrid.storage.disk import remove_on_error
 
 RESERVE_BYTES = 64 * 1024 * 1024
 """Below this much free space, no new files or folders are created. The rest is kept for removals,
@@ -70,7 +70,7 @@ def maintain_ballast(disk: Disk, folder: str) -> int:
     """
     path, free_bytes = f"{folder}/{_BALLAST_FILE}", release_ballast(disk, folder)
     if free_bytes >= RESERVE_BYTES + BALLAST_BYTES and not disk.exists(path):
-        with suppress(OSError), whole_or_gone(disk, path), closing(disk.create(path)) as file:
+        with suppress(OSError), remove_on_error(disk, path), closing(disk.create(path)) as file:
             file.reserve(BALLAST_BYTES)  # may exceed a quota
     return free_bytes
 

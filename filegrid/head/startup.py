@@ -21,7 +21,7 @@ from filegrid.model import Identity
 from filegrid.net.known_heads import remembered_heads
 from filegrid.runtime import Disk, Runtime
 from filegrid.storage.ballot_file import BallotFile
-from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
+from filegrid.storage.data_folder import REJOIN_ADVICE, DataFolder
 from filegrid.storage.disk import read_settled
 
 MAX_WAL_BYTES = 128 * 1024 * 1024
@@ -75,7 +75,7 @@ def open_head(
             raise IntegrityError(
                 "the log lacks inline data that the metadata refers to",
                 folder.path,
-                advice=BEGIN_ANEW,
+                advice=REJOIN_ADVICE,
             )
         if not _has_voters(log, namespace):
             _check_empty_start(runtime, settings, folder, create=create)

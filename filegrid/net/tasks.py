@@ -1,4 +1,4 @@
-"""Coroutines beside each other, and those that nobody awaits."""
+"""Helpers for concurrent coroutines and background tasks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from filegrid.errors import GridError
 
 T = TypeVar("T")
 
-Ends: TypeAlias = Callable[[BaseException | None], bool]
-"""Told what something failed with; whether this process ends for it, and has said so."""
+FatalCheck: TypeAlias = Callable[[BaseException | None], bool]
+"""Takes a task's exception, and returns True if it is fatal and has already been reported."""
 
 _log = Logger()
 
 
 async def gather(works: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
-    """Run all at the same time; the first error cancels the others and is raised."""
+    """Run coroutines concurrently. The first error cancels the others and is raised."""
     running = [Deferred.fromCoroutine(work) for work in works]
     try:
         return await gatherResults(running, consumeErrors=True)
@@ -39,9 +39,10 @@ async def gather(works: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
         raise
 
 
-def begun(work: Coroutine[Deferred[Any], Any, T]) -> Deferred[T] | None:
-    """Run a coroutine up to where it first waits: what goes on from there, or None where it ended
-    before. Most answers to calls do, and a Deferred would cost more than they.
+def start_eagerly(work: Coroutine[Deferred[Any], Any, T]) -> Deferred[T] | None:
+    """Run a coroutine up to its first wait. Return a Deferred for the rest, or None if it finished.
+
+    Most request handlers finish without waiting, and a Deferred would cost more than they do.
     """
     try:
         awaited = work.send(None)
@@ -58,7 +59,7 @@ def _rest(
         try:
             step = partial(work.send, (yield awaited))
         except GeneratorExit:
-            work.close()  # nobody waits for it any more
+            work.close()  # the wrapper is being closed
             raise
         except BaseException as error:
             step = partial(work.throw, error)
@@ -70,57 +71,57 @@ def _rest(
 
 
 def shielded(work: Coroutine[Deferred[Any], Any, T]) -> Deferred[T]:
-    """Run to the end what must not be left half done, also when nobody waits for it any more."""
-    return claimed(Deferred.fromCoroutine(work), lambda _: None)
+    """Run a coroutine to completion, even if the returned Deferred is cancelled."""
+    return release_if_cancelled(Deferred.fromCoroutine(work), lambda _: None)
 
 
-def claimed(opening: Deferred[T], release: Callable[[T], object]) -> Deferred[T]:
-    """What a thread opens, or begins: released where nobody waits for it any more when it comes."""
+def release_if_cancelled(opening: Deferred[T], release: Callable[[T], object]) -> Deferred[T]:
+    """Wait for a resource, and pass it to `release` if the wait was cancelled before it arrived."""
     waiting: Deferred[T] = Deferred()
 
-    def tell(outcome: T | Failure) -> None:
+    def deliver(outcome: T | Failure) -> None:
         if not waiting.called:
             waiting.callback(outcome)
         elif isinstance(outcome, Failure):
-            _tell_of(outcome)
+            _log_failure(outcome)
         else:
             release(outcome)
 
-    opening.addBoth(tell)
+    opening.addBoth(deliver)
     return waiting
 
 
-def _tell_of(failure: Failure) -> None:
-    """Nobody waited for it: a disk that failed is no surprise, anything else is a bug."""
+def _log_failure(failure: Failure) -> None:
+    """Log a failure that has no waiter. A GridError is expected; anything else is a bug."""
     if failure.check(GridError):
-        _log.warn("what nobody waited for failed: {error}", error=failure.value)
+        _log.warn("background task failed: {error}", error=failure.value)
     else:
-        _log.failure("what nobody waited for failed", failure=failure)
+        _log.failure("background task failed", failure=failure)
 
 
 class Loop:
-    """Something done again and again.
+    """A function that is called periodically.
 
-    A turn that fails is logged as the bug that it is, and the next one comes all the same: a leader
-    that looks after nothing any more would be worse.
+    An exception is logged as a bug, and the loop continues, because a leader whose background work
+    has stopped would be worse.
 
-    :param what: for the log.
+    :param what: the name of the work, for the log.
     """
 
     def __init__(
         self, clock: IReactorTime, turn: Callable[[], object], *, seconds: float, what: str
     ) -> None:
         self._clock = clock
-        self._turn = turn
+        self._tick = turn
         self._seconds = seconds
         self._what = what
         self._next: IDelayedCall | None = None
 
     def start(self) -> None:
-        """The first turn is now, and the next so much after its end, however long it takes."""
+        """Run a tick now, and schedule the next one for a full interval after it ends."""
         self._next = self._clock.callLater(self._seconds, self.start)
         try:
-            self._turn()
+            self._tick()
         except Exception:
             _log.failure("{what} failed", what=self._what)
         if self._next.active():
@@ -132,15 +133,15 @@ class Loop:
 
 
 class Tasks:
-    """Work that goes on by itself: it is kept here until it ends, and its failure is logged.
+    """A set of background tasks, which are tracked until they end and whose failures are logged.
 
-    :param ends: asked of what a task failed with: of that, too, nothing is logged here.
+    :param ends: called with a task's exception. If it returns True, the failure is not logged here.
     """
 
     def __init__(self, what: str, ends: Ends = lambda _: False) -> None:
         self._what = what
         self._ends = ends
-        self._running: dict[Deferred[None], None] = {}  # in order: every run is alike
+        self._running: dict[Deferred[None], None] = {}  # ordered, for determinism
 
     def __len__(self) -> int:
         return len(self._running)
@@ -154,11 +155,11 @@ class Tasks:
         task.addBoth(lambda _: self._running.pop(task, None))
 
     async def finish(self) -> None:
-        """Return once all that runs has ended by itself."""
+        """Wait for all running tasks to finish."""
         await DeferredList(list(self._running))
 
     async def stop(self) -> None:
-        """Cancel what runs, and return once it has ended."""
+        """Cancel all running tasks and wait for them to end."""
         running = list(self._running)
         for task in running:
             task.cancel()

@@ -47,20 +47,23 @@ from filegrid.protocol.wire.trace_pb2 import Spent
 from filegrid.protocol.wire.values_pb2 import Once
 
 PROTOCOL_VERSION = 1
-"""The oldest that this release speaks. Two nodes speak the newest that both know: a new kind of
-frame comes with a new version. New calls and fields do not: a peer that does not know a call says
-so (:class:`~filegrid.errors.UnknownRequest`), and ignores fields."""
+"""The oldest protocol version that this release supports. Two nodes use the newest version that
+both support. A new kind of frame needs a new version. New calls and fields do not, because a peer
+rejects unknown calls (:class:`~filegrid.errors.UnknownRequest`) and ignores unknown fields.
+"""
 
 NEWEST_VERSION = 1
 
 _UNKNOWN = "a request that this release does not know"
-"""What the first release answers to a call that it does not know, as an UnsupportedVersion."""
+"""The text of the UnsupportedVersion with which the first release rejects an unknown call. Peers
+compare it, so it must not change.
+"""
 
 MAX_CALLS_IN_FLIGHT = 1024
-"""Calls of one peer being worked on; the next is answered "busy", so a burst costs no memory."""
+"""The most concurrent calls from one peer. Further calls get ``Busy``, which bounds memory use."""
 
 BUSY_SECONDS = 0.1
-"""When a caller that was told "busy" should try again."""
+"""The retry delay sent with ``Busy``."""
 
 _ROLES = {
     wire.ROLE_HEAD: Role.HEAD,
@@ -75,7 +78,7 @@ ROLE_ON_WIRE = {role: number for number, role in _ROLES.items()}
 
 
 def tags_by_type(oneof: OneofDescriptor) -> dict[str, bytes]:
-    """What stands before each kind of message in it, by the full name of that kind."""
+    """Return the protobuf tag of each message type in a oneof, by the type's full name."""
     return {
         field.message_type.full_name: tag(field.number)
         for field in oneof.fields
@@ -83,9 +86,10 @@ def tags_by_type(oneof: OneofDescriptor) -> dict[str, bytes]:
     }
 
 
-TOLD = frozenset({"elect", "probe", "changes", "current_heads"})
-"""What may be said without waiting for an answer. Who does that has no number of calls in flight
-that could grow too large, so only what is handled at once belongs here."""
+ONE_WAY = frozenset({"elect", "probe", "changes", "current_heads"})
+"""The requests that may be sent as one-way messages. They do not count towards the limit on calls
+in flight, so only requests that are handled immediately belong here.
+"""
 
 _REQUEST_TAG = tags_by_type(wire.Call.DESCRIPTOR.oneofs_by_name["request"])
 _ANSWER_TAG = tags_by_type(wire.Reply.DESCRIPTOR.oneofs_by_name["outcome"])
@@ -93,14 +97,16 @@ _CALL_TAG = tag(wire.Frame.CALL_FIELD_NUMBER)
 _REPLY_TAG = tag(wire.Frame.REPLY_FIELD_NUMBER)
 
 
-class Written(NamedTuple):
-    """A request as bytes, for who asks several the same: a long one is written out once."""
+class SerializedRequest(NamedTuple):
+    """A pre-serialized request, so that a large request to several peers is serialized only
+    once.
+    """
 
     DESCRIPTOR: Descriptor
     data: bytes
 
     @classmethod
-    def of(cls, request: Message) -> Written:
+    def of(cls, request: Message) -> SerializedRequest:
         return cls(cast(Descriptor, request.DESCRIPTOR), request.SerializeToString())
 
     def SerializeToString(self) -> bytes:
@@ -121,7 +127,7 @@ class ReplyReceived(NamedTuple):
     call_id: int
     outcome: Message | GridError
     reply: wire.Reply
-    """What it came in."""
+    """The reply envelope."""
 
 
 class CancelReceived(NamedTuple):
@@ -129,7 +135,7 @@ class CancelReceived(NamedTuple):
 
 
 class DataReceived(NamedTuple):
-    """A piece of a transfer's bytes, or with `last` the end of it; `piece` may be empty."""
+    """A piece of a transfer's data, possibly empty. `last` marks the end of the transfer."""
 
     call_id: int
     section: wire.Data.Section.ValueType
@@ -139,7 +145,7 @@ class DataReceived(NamedTuple):
 
 
 class PeerGaveUp(NamedTuple):
-    """The peer says why it closes the connection."""
+    """The peer is closing the connection because of `error`."""
 
     error: GridError
 
@@ -158,12 +164,12 @@ class _State(Enum):
 
 
 class Connection:
-    """The protocol's state at one end.
+    """The protocol state machine for one end of a connection.
 
-    :param plane: which limits hold, and whether data frames are allowed.
-    :param hello: what this end says of itself.
-    :param peer: who the other end is by its certificate; its HELLO must say the same.
-    :ivar version: of the protocol, as both ends know it, from the peer's HELLO on.
+    :param plane: determines the size limits, and whether data frames are allowed.
+    :param hello: the HELLO that this end sends.
+    :param peer: the identity in the peer's certificate, which its HELLO must match.
+    :ivar version: the negotiated protocol version, set when the peer's HELLO arrives.
     """
 
     def __init__(self, plane: Plane, hello: wire.Hello, peer: Identity) -> None:
@@ -175,20 +181,20 @@ class Connection:
         self._state = _State.AWAITING_HELLO
         self._outgoing: list[bytes | memoryview] = []
         self._next_call_id = 1
-        self._theirs: set[int] = set()
+        self._peer_calls: set[int] = set()
         self._peer_release = ""
         self._transfer: wire.Data | None = None
         self._transfer_left = 0
 
     def bytes_to_send(self) -> list[bytes | memoryview]:
-        """All that was queued since it was last asked for, in order."""
+        """Take all queued output, in order."""
         outgoing, self._outgoing = self._outgoing, []
         return outgoing
 
     def receive(self, data: bytes) -> Iterator[Event]:
-        """The events in `data`. Events before a broken frame come before the error.
+        """Yield the events in `data`. Events that precede an invalid frame come before its error.
 
-        :raises GridError: when the connection must be closed; :meth:`fail` then tells the peer why.
+        :raises GridError: if the connection must be closed. Use :meth:`fail` to send the reason.
         """
         for item in self._decoder.feed(data):
             if isinstance(item, memoryview):
@@ -197,22 +203,22 @@ class Connection:
             kind = item.WhichOneof("kind")
             react = _REACTIONS[self._state].get(kind or "")
             if react is None or (kind == "data" and self._plane is not Plane.DATA):
-                raise MalformedFrame(f"a {kind} frame on a {self._plane.value} connection"
-                                     f" {self._state.value}")  # fmt: skip
+                raise MalformedFrame(f"unexpected {kind} frame on a {self._plane.value} "
+f"connection ({self._state.value})")  # fmt: skip
             if item.body_bytes and kind != "data":
-                raise MalformedFrame(f"a {kind} frame with a body")
+                raise MalformedFrame(f"a {kind} frame must not have a body")
             event = react(self, item)
             if event is not None:
                 yield event
 
-    # What this end says.
+    # Sending.
 
     def say_hello(self) -> None:
         self._send(wire.Frame(hello=self._hello))
 
     def call(
         self,
-        request: Message | Written,
+        request: Message | SerializedRequest,
         *,
         timeout_ms: int,
         trace_id: int = 0,
@@ -220,10 +226,10 @@ class Connection:
         acting_for: str = "",
         wants_spent: bool = False,
     ) -> int:
-        """Queue a request; returns the id that its reply will carry.
+        """Queue a request, and return the call id that its reply will carry.
 
-        :param acting_for: of a gateway, the access key for which it asks.
-        :param wants_spent: whether the reply is to say where the time went.
+        :param acting_for: for a gateway, the access key on whose behalf it calls.
+        :param wants_spent: whether the reply should include a timing breakdown.
         """
         call_id = self._next_call_id
         self._next_call_id += 1
@@ -240,28 +246,28 @@ class Connection:
         return call_id
 
     def tell(self, request: Message) -> None:
-        """Queue one of :data:`TOLD` as a call without an id: nothing will answer it."""
+        """Queue one of :data:`ONE_WAY` as a call without an id, which gets no reply."""
         self._send_in(_CALL_TAG, wire.Call(), _REQUEST_TAG, request)
 
     def ask(self) -> None:
-        """Queue a call without a request: whatever answers it is a sign of life."""
+        """Queue a keepalive ping, which is a call without a request."""
         self._send(wire.Frame(call=wire.Call(id=self._next_call_id)))
         self._next_call_id += 1
 
     def reply(self, call_id: int, outcome: Message | GridError, spent: Spent | None = None) -> None:
-        """Answer a call of the peer; nothing is sent where it was answered or cancelled before."""
-        if call_id not in self._theirs:
+        """Queue the reply to a call, unless the call was already answered or cancelled."""
+        if call_id not in self._peer_calls:
             return
-        self._theirs.remove(call_id)
+        self._peer_calls.remove(call_id)
         answer = to_fault(outcome) if isinstance(outcome, GridError) else outcome
         reply = wire.Reply(call_id=call_id)
         if spent is not None:
             reply.spent.CopyFrom(spent)
         size = self._send_in(_REPLY_TAG, reply, _ANSWER_TAG, answer)
         if size > self._plane.most_header_bytes:
-            # The peer would end the connection, and all that is under way on it, and ask again.
+            # Otherwise the peer would drop the connection with all its calls, and then retry.
             del self._outgoing[-2:]
-            error = InternalError("the answer does not fit into one message")
+            error = InternalError("the response is too large for one message")
             self._send_in(_REPLY_TAG, reply, _ANSWER_TAG, to_fault(error))
 
     def cancel(self, call_id: int) -> None:
@@ -276,9 +282,9 @@ class Connection:
         last: bool = False,
         digest: bytes = b"",
     ) -> None:
-        """Queue a piece of a transfer, or several as one frame.
+        """Queue one data frame that holds one or more pieces.
 
-        `body` is not copied and must not change before it is sent.
+        `body` is not copied, and must not change before it is sent.
         """
         pieces = [body] if isinstance(body, (bytes, memoryview)) else body
         header = wire.Data(call_id=call_id, section=section, last=last, digest=digest)
@@ -286,7 +292,7 @@ class Connection:
         self._outgoing.extend(piece for piece in pieces if piece)
 
     def fail(self, error: GridError) -> None:
-        """Queue the reason for which this end closes the connection."""
+        """Queue the error for which this end is closing the connection."""
         if self._state is not _State.CLOSED:
             self._state = _State.CLOSED
             self._send(wire.Frame(fault=to_fault(error)))
@@ -295,12 +301,17 @@ class Connection:
         self._outgoing.append(encode(frame))
 
     def _send_in(
-        self, kind: bytes, envelope: Message, tags: dict[str, bytes], content: Message | Written
+        self,
+        kind: bytes,
+        envelope: Message,
+        tags: dict[str, bytes],
+        content: Message | SerializedRequest,
     ) -> int:
-        """Send a frame of this kind. The content is the last field of the envelope, and is never
-        copied into it: a request may carry megabytes.
+        """Queue a frame whose envelope has `content` as its last field.
 
-        :returns: the length of its header.
+        The content may be megabytes long, so it is never copied into the envelope.
+
+        :returns: the length of the frame's header.
         """
         data = content.SerializeToString()
         before = envelope.SerializeToString() + embed(tags[content.DESCRIPTOR.full_name], len(data))
@@ -309,7 +320,7 @@ class Connection:
         self._outgoing += [encode_length(length) + before, data]
         return length
 
-    # What the other end says.
+    # Receiving.
 
     def _on_hello(self, frame: wire.Frame) -> Event:
         hello = frame.hello
@@ -317,21 +328,22 @@ class Connection:
         self.version = min(newest, NEWEST_VERSION)
         if self.version < max(hello.protocol_version, PROTOCOL_VERSION):
             raise UnsupportedVersion(
-                f"the peer speaks protocol version {hello.protocol_version} to {newest}, this node"
-                f" {PROTOCOL_VERSION} to {NEWEST_VERSION}",
+                f"the peer supports protocol versions {hello.protocol_version} to {newest}, but "
+                f"this node supports {PROTOCOL_VERSION} to {NEWEST_VERSION}",
                 str(self._peer),
-                advice="upgrade the older one",
+                advice="upgrade the older of the two",
             )
         self._peer_release = hello.release
         if hello.grid_id != self._hello.grid_id:
             raise WrongGrid(
-                f"the peer belongs to grid {hello.grid_id or '?'}, this node to"
-                f" {self._hello.grid_id}",
+                f"the peer belongs to grid {hello.grid_id or '?'}, but this node belongs to grid "
+                f"{self._hello.grid_id}",
                 str(self._peer),
             )
         if (_ROLES.get(hello.role), hello.name) != (self._peer.role, self._peer.name):
             raise NotPermitted(
-                f"the HELLO says {hello.name!r}, the certificate another name or role",
+                f"the name ({hello.name!r}) or role in the peer's HELLO does not match its "
+                "certificate",
                 str(self._peer),
             )
         self._state = _State.OPEN
@@ -341,11 +353,11 @@ class Connection:
         call = frame.call
         method = call.WhichOneof("request")
         if not call.id:
-            return self._on_told(call, method)
-        if call.id in self._theirs:
+            return self._on_one_way(call, method)
+        if call.id in self._peer_calls:
             raise MalformedFrame(f"call id {call.id} is in use")
-        self._theirs.add(call.id)
-        if len(self._theirs) > MAX_CALLS_IN_FLIGHT:
+        self._peer_calls.add(call.id)
+        if len(self._peer_calls) > MAX_CALLS_IN_FLIGHT:
             busy = Busy(
                 f"more than {MAX_CALLS_IN_FLIGHT} calls in flight on one connection",
                 retry_after_seconds=BUSY_SECONDS,
@@ -357,11 +369,11 @@ class Connection:
             return None
         return CallReceived(call, method, getattr(call, method))
 
-    def _on_told(self, call: wire.Call, method: str | None) -> Event | None:
+    def _on_one_way(self, call: wire.Call, method: str | None) -> Event | None:
         if method is None:
-            return None  # of a later release
-        if method not in TOLD:
-            raise MalformedFrame(f"a {method} without a call id")
+            return None  # a message from a newer release
+        if method not in ONE_WAY:
+            raise MalformedFrame(f"a {method} request must have a call id")
         return CallReceived(call, method, getattr(call, method))
 
     def _on_reply(self, frame: wire.Frame) -> Event:
@@ -369,7 +381,9 @@ class Connection:
         which = reply.WhichOneof("outcome")
         outcome: Message | GridError
         if which is None:
-            outcome = UnsupportedVersion("an answer that this release does not know")
+            outcome = UnsupportedVersion(
+                "the peer sent a response that this release does not support"
+            )
         elif which == "fault":
             outcome = from_fault(reply.fault)
             if isinstance(outcome, UnsupportedVersion) and outcome.what == _UNKNOWN:
@@ -381,16 +395,16 @@ class Connection:
     def _unknown_request(self) -> UnknownRequest:
         release = f"release {self._peer_release}" if self._peer_release else "an older release"
         return UnknownRequest(
-            f"it runs {release}, which does not know this request",
+            f"the peer runs {release}, which does not support this request",
             str(self._peer),
-            advice="upgrade it",
+            advice="upgrade the peer",
         )
 
     def _on_cancel(self, frame: wire.Frame) -> Event | None:
         call_id = frame.cancel.call_id
-        if call_id not in self._theirs:
-            return None  # it crossed our reply
-        self._theirs.remove(call_id)
+        if call_id not in self._peer_calls:
+            return None  # the reply was already sent
+        self._peer_calls.remove(call_id)
         return CancelReceived(call_id)
 
     def _on_data(self, frame: wire.Frame) -> Event | None:

@@ -25,19 +25,19 @@ from filegrid.errors import FrameTooLarge, MalformedFrame
 from filegrid.protocol.wire.frame_pb2 import Frame
 
 MAX_CONTROL_BYTES = 4 * 1024 * 1024
-"""A control frame holds a page of a listing or a manifest; above this a heartbeat would wait."""
+"""The size limit of a control frame, such as a listing page. Larger ones would delay heartbeats."""
 
 MAX_HEADER_BYTES = 64 * 1024
-"""A data frame's header names a chunk and a pipeline; its bytes follow it and do not count."""
+"""The size limit of a frame header on the data plane. The body does not count."""
 
 MAX_BODY_BYTES = 16 * 1024 * 1024
-"""One frame's raw bytes: the receiver can say no only between frames."""
+"""The size limit of one frame's body, since the receiver can reject data only between frames."""
 
 _LENGTH = struct.Struct(">I")
 
 
 class Plane(Enum):
-    """What a connection is for, and so how large its headers may be and whether bodies follow."""
+    """The purpose of a connection, which sets its header limit and whether frames have bodies."""
 
     CONTROL = "control"
     DATA = "data"
@@ -52,25 +52,24 @@ class Plane(Enum):
 
 
 def encode(frame: Frame) -> bytes:
-    """The frame's header with its length before it; the caller sends the body after it."""
+    """Encode a frame's length-prefixed header. The caller sends the body after it."""
     header = frame.SerializeToString()
     return encode_length(len(header)) + header
 
 
 def encode_length(header_bytes: int) -> bytes:
-    """What stands before a header of so many bytes."""
+    """Encode the length prefix of a header."""
     return _LENGTH.pack(header_bytes)
 
 
 def tag(field_number: int) -> bytes:
-    """What stands before a field that is a message, or bytes."""
+    """Return the protobuf tag of a length-delimited field."""
     return _varint(field_number << 3 | 2)
 
 
 @lru_cache(maxsize=1024)
 def embed(tag: bytes, length: int) -> bytes:
-    """What makes so many bytes, which follow, a field of a message, whose other fields may stand
-    before it.
+    """Return the prefix that makes the next `length` bytes a field of the preceding message.
 
     Source: https://protobuf.dev/programming-guides/encoding/, "Length-Delimited Records".
     """
@@ -87,7 +86,7 @@ def _varint(number: int) -> bytes:
 
 
 class FrameDecoder:
-    """Cuts a stream of bytes into frames, however the bytes are split."""
+    """Splits a byte stream into frames, regardless of how the bytes arrive."""
 
     def __init__(self, plane: Plane) -> None:
         self._plane = plane
@@ -97,10 +96,10 @@ class FrameDecoder:
         self._body_left = 0
 
     def feed(self, data: bytes) -> Iterator[Frame | memoryview]:
-        """Headers, and after each the pieces of its body as they come.
+        """Yield each header, followed by the pieces of its body as they arrive.
 
-        :raises FrameTooLarge: for a header or a body above the plane's limit.
-        :raises MalformedFrame: for a header that is no protobuf, or of no known kind.
+        :raises FrameTooLarge: if a header or body exceeds the plane's limit.
+        :raises MalformedFrame: if a header is not valid protobuf or is of an unknown kind.
         """
         view = memoryview(data)
         at, end = 0, len(view)
@@ -119,7 +118,7 @@ class FrameDecoder:
             yield frame
 
     def _take_header(self, view: memoryview, at: int) -> tuple[memoryview | None, int]:
-        """A whole header and where it ends, or None once all bytes are kept for later."""
+        """Return a complete header, or None after buffering a partial one, and the new offset."""
         if not self._partial and len(view) - at >= _LENGTH.size:
             start = at + _LENGTH.size
             end = start + self._header_bytes(view, at)
@@ -154,9 +153,9 @@ class FrameDecoder:
         try:
             frame = Frame.FromString(header)  # type: ignore[arg-type]  # it takes views, too
         except DecodeError as error:
-            raise MalformedFrame("a frame is not the protobuf message it should be") from error
+            raise MalformedFrame("a frame header is not a valid protobuf message") from error
         if frame.WhichOneof("kind") is None:
-            raise MalformedFrame("a frame of no known kind")
+            raise MalformedFrame("a frame is of an unknown kind")
         limit = self._most_body_bytes
         if frame.body_bytes > limit:
             raise FrameTooLarge(

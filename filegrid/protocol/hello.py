@@ -1,4 +1,4 @@
-"""What a node says first on a connection."""
+"""Build the HELLO, the first message on a connection."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ def hello_of(
     address: str = "",
     wants_heads: bool = False,
 ) -> wire.Hello:
-    """What a node with this certificate says first.
+    """Return the HELLO for a node or client with this identity.
 
-    :param obeyed: the highest lineage and epoch whose orders a chunk server took.
-    :param address: where a head listens.
+    :param obeyed: a chunk server's fence: the highest lineage and epoch that it has accepted.
+    :param address: a head's listening address.
     :param wants_heads: whether a client asks for the addresses of the current heads.
     """
     return wire.Hello(

@@ -28,37 +28,38 @@ FORMAT_VERSION = BACKUP.newest
 HEADER_BYTES = 4096
 
 STORED_AS = ".filegrid/backup"
-"""What chunks of a backup that the grid keeps in itself say as their path: no file has it, since
-paths of files begin with a slash."""
+"""The origin path recorded in the chunks of backups that are stored in the grid itself. It cannot
+collide with a file, because file paths begin with a slash.
+"""
 
 _READ_BYTES = 1024 * 1024
 _MAGIC = b"FGbackup"
 
 
 def encode_header(header: BackupHeader) -> bytes:
-    """The header page."""
+    """Encode the header page of a backup."""
     body = header.SerializeToString(deterministic=True)
     return page.encode(_MAGIC, FORMAT_VERSION, body, HEADER_BYTES)
 
 
 def decode_header(data: bytes, subject: str) -> BackupHeader:
-    """What a header page says.
+    """Decode the header page of a backup.
 
-    :param subject: the file that errors name.
-    :raises IntegrityError: where it is no backup, or a damaged one.
-    :raises UnsupportedVersion: where a newer release wrote it.
+    :param subject: the file to name in errors.
+    :raises IntegrityError: if the data is not a backup or is damaged.
+    :raises UnsupportedVersion: if a newer release wrote the backup.
     """
     if not data.startswith(_MAGIC):
-        raise IntegrityError("this is not a backup of a grid", subject)
+        raise IntegrityError("this is not a FileGrid backup", subject)
     return BackupHeader.FromString(
-        page.decode(data, _MAGIC, FORMAT_VERSION, kind="backup", subject=subject, advice=_ANOTHER)
+        page.decode(data, _MAGIC, FORMAT_VERSION, kind="backup", subject=subject, advice=_ADVICE)
     )
 
 
 class Verifier:
-    """Checks a backup whose bytes come in order, piece by piece.
+    """Verifies a backup incrementally as its data arrives in order.
 
-    :ivar header: once its page has come.
+    :ivar header: the header, or None until its page is complete.
     """
 
     def __init__(self, subject: str) -> None:
@@ -69,7 +70,11 @@ class Verifier:
         self._hasher = blake3()
 
     def update(self, data: bytes) -> None:
-        """:raises IntegrityError, UnsupportedVersion: as :func:`decode_header` does."""
+        """Add the next piece of data.
+
+        :raises IntegrityError: if the header is damaged.
+        :raises UnsupportedVersion: if a newer release wrote the backup.
+        """
         if self.header is None:
             missing = HEADER_BYTES - len(self._page)
             self._page, data = self._page + data[:missing], data[missing:]
@@ -80,19 +85,22 @@ class Verifier:
         self._length += len(data)
 
     def end(self) -> BackupHeader:
-        """:raises IntegrityError: where what came is not all of the backup, or not as it was."""
+        """Finish verification and return the header.
+
+        :raises IntegrityError: if the backup is incomplete or damaged.
+        """
         header = self.header or decode_header(self._page, self._subject)
         if (self._length, self._hasher.digest()) != (header.length, header.digest):
-            raise IntegrityError("the backup is damaged", self._subject, advice=_ANOTHER)
+            raise IntegrityError("the backup is damaged", self._subject, advice=_ADVICE)
         return header
 
 
 def verify(read: Callable[[int, int], bytes], subject: str) -> BackupHeader:
-    """Check all of a backup. Blocks.
+    """Verify a whole backup and return its header. This call blocks.
 
-    :param read: up to so many of its bytes, from an offset on; fewer only at its end.
-    :raises IntegrityError: where it is none, or damaged.
-    :raises UnsupportedVersion: where a newer release wrote it.
+    :param read: takes a length and an offset, and returns fewer bytes only at the end.
+    :raises IntegrityError: if the data is not a backup or is damaged.
+    :raises UnsupportedVersion: if a newer release wrote the backup.
     """
     verifier, offset = Verifier(subject), 0
     while data := read(_READ_BYTES, offset):
@@ -101,4 +109,4 @@ def verify(read: Callable[[int, int], bytes], subject: str) -> BackupHeader:
     return verifier.end()
 
 
-_ANOTHER = "use another backup"
+_ADVICE = "use another backup"

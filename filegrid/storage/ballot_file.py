@@ -1,4 +1,4 @@
-"""A node's ballot: the highest epoch it took part in, and its vote there, on stable storage.
+"""A node's durable ballot: the highest epoch that it took part in, and its vote in that epoch.
 
 ====== ====== ==============================================================
 offset length what
@@ -22,7 +22,7 @@ from filegrid.errors import IntegrityError, UnsupportedVersion
 from filegrid.formats import VOTE
 from filegrid.protocol.wire import election_pb2 as wire
 from filegrid.runtime import Disk
-from filegrid.storage.data_folder import BEGIN_ANEW, NODE_FILE
+from filegrid.storage.data_folder import NODE_FILE, REJOIN_ADVICE
 from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 _START = struct.Struct(">6sH")
@@ -32,9 +32,10 @@ _CHECKSUM_BYTES = 16
 
 
 class BallotFile:
-    """Methods block; one thread at a time calls them.
+    """The file that stores a ballot. Its methods block, and only one thread may call them at a
+    time.
 
-    :param path: in a data folder.
+    :param path: the file's path in a data folder.
     """
 
     def __init__(self, disk: Disk, path: str) -> None:
@@ -42,11 +43,11 @@ class BallotFile:
         self._path = path
 
     def read(self) -> Ballot:
-        """Of epoch 0 where there is none.
+        """Return the stored ballot, or a ballot of epoch 0 if there is none.
 
-        :raises IntegrityError: where the file is damaged: the node must join anew (R3).
-        :raises UnsupportedVersion: where a later release wrote it (R24).
-        :raises DiskFailed: where it cannot be read.
+        :raises IntegrityError: if the file is damaged. The node must rejoin as a new one (R3).
+        :raises UnsupportedVersion: if a newer release wrote the file (R24).
+        :raises DiskFailed: if the file cannot be read.
         """
         with grid_errors(self._path):
             if not self._disk.exists(self._path):
@@ -57,18 +58,23 @@ class BallotFile:
             raise IntegrityError(
                 "the stored vote is damaged",
                 self._path,
-                advice=BEGIN_ANEW,
+                advice=REJOIN_ADVICE,
             )
         _, version = _START.unpack_from(content)
         if version != _VERSION:
-            raise UnsupportedVersion(f"the stored vote has version {version}", self._path)
+            raise UnsupportedVersion(
+                f"the stored vote has the unsupported format {version}", self._path
+            )
         return ballot_from_wire(wire.Ballot.FromString(content[_START.size :]))
 
     def begin(self, lease_seconds: float) -> Ballot:
-        """As :meth:`read`, for a node that starts, and may grant leases of so many seconds: that is
-        stored first, so that its next start knows how long it has to abstain (R5).
+        """Read the ballot at startup, and durably record the lease duration that this node may
+        grant.
 
-        :raises DiskFailed: as :meth:`write`, too.
+        The next start needs that duration to know how long it must abstain (R5).
+
+        :raises DiskFailed: if the file cannot be read or written. See :meth:`read` for other
+            errors.
         """
         stored = self.read()
         ballot = stored.promising(lease_seconds)
@@ -77,9 +83,9 @@ class BallotFile:
         return ballot
 
     def write(self, ballot: Ballot) -> None:
-        """Put it in place of the one before; when this returns it is on stable storage.
+        """Replace the stored ballot. It is durable when this returns.
 
-        :raises DiskFailed: where it could not be made durable; nobody may be told of it then.
+        :raises DiskFailed: if the write failed. The ballot must then not be sent to any node.
         """
         content = _START.pack(_MAGIC, _VERSION) + ballot_to_wire(ballot).SerializeToString()
         with grid_errors(self._path):

@@ -1,12 +1,12 @@
-"""The folder in which a node keeps its data, and what tells it from all others.
+"""A node's data folder, and the file that identifies it.
 
-Its file ``node`` is JSON, for people to read::
+The file ``node`` is human-readable JSON::
 
     {"format": 1, "grid_id": "…", "role": "chunk", "name": "chunk-1",
      "incarnation": "32 hexadecimal digits", "boot_count": 7}
 
-The incarnation is made with the folder, so that a node that lost its data is a new one (R2); the
-boot count rises at every start, so that one whose disk came back older is found out (R3).
+The incarnation is generated with the folder, so a node that loses its data becomes a new node (R2).
+The boot count increases at every start, which exposes a disk that was rolled back (R3).
 """
 
 from __future__ import annotations
@@ -32,21 +32,22 @@ from filegrid.runtime import Disk, Lock
 from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 NODE_FILE = "node"
-"""In every data folder, and in no other."""
+"""The name of the file that marks a folder as a data folder."""
 
-BEGIN_ANEW = (
-    "if the grid goes on without this node, move its data folder aside and start it again: it joins"
-    " as a new one (if not, keep the folder, which may be the only copy: see docs/backup.md)"
+REJOIN_ADVICE = (
+    "if the grid works without this node, move its data folder aside and restart it to join as "
+    "a new node (otherwise keep the folder, which may be the only copy, and see docs/backup.md)"
 )
-"""Advice where a head or health node has lost what it said or held: as a rule the others have it
-(R3)."""
+"""The advice for a head or health node that has lost its vote or data. Usually, the other nodes
+still have the data (R3).
+"""
 
 _FORMAT_VERSION = NODE.newest
 _INCARNATION_BYTES = 16
 
 
 class _Record(TypedDict):
-    """What the file ``node`` holds."""
+    """The contents of the file ``node``."""
 
     format: int
     grid_id: str
@@ -58,18 +59,18 @@ class _Record(TypedDict):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DataFolder:
-    """A data folder that this process has opened, alone."""
+    """A data folder that this process has opened and locked."""
 
     path: str
     grid_id: str
     role: Role
     name: str
     incarnation: bytes
-    """16 random bytes, made with the folder."""
+    """16 random bytes, generated when the folder is created."""
     boot_count: int
-    """How often it was opened, this time included."""
+    """The number of times the folder has been opened, including this one."""
     unwritten: GridError | None
-    """Why this time could not be stored; the next one has the same number then."""
+    """The error, if the boot count could not be stored. The next start then reuses the number."""
     _lock: Lock
 
     @classmethod
@@ -83,29 +84,29 @@ class DataFolder:
         rng: random.Random,
         must_write: bool = True,
     ) -> DataFolder:
-        """Open a node's data folder and count the start, durably. Blocks.
+        """Open and lock a node's data folder, and durably increment its boot count. This blocks.
 
-        :param create: make it where it is missing. Without that a missing or empty folder is
-            taken for a disk that is not mounted, never for a node that lost its data (R20).
-        :param rng: where the incarnation of a new folder comes from.
-        :param must_write: refuse a folder that can only be read. Whoever votes has to (R2, R5); a
-            chunk server has replicas that others may need.
-        :raises WrongGrid: where it belongs to another grid.
-        :raises InvalidRequest: where it belongs to another node.
-        :raises DuplicateName: where another process has it open.
-        :raises UnsupportedVersion: where a newer release made it (R24).
-        :raises IntegrityError: where the file ``node`` cannot be understood.
-        :raises DiskFailed: where it is missing, or cannot be read or written.
-        :raises NoSpace: where the disk is full.
+        :param create: create the folder if it is missing. Otherwise, a missing or empty folder is
+            treated as an unmounted disk, never as lost data (R20).
+        :param rng: the source of a new folder's incarnation.
+        :param must_write: reject a read-only folder. Voters must do so (R2, R5), whereas a chunk
+            server has replicas that others may need.
+        :raises WrongGrid: if the folder belongs to another grid.
+        :raises InvalidRequest: if it belongs to another node.
+        :raises DuplicateName: if another process has it open.
+        :raises UnsupportedVersion: if a newer release created it (R24).
+        :raises IntegrityError: if the file ``node`` cannot be parsed.
+        :raises DiskFailed: if the folder is missing, unreadable or unwritable.
+        :raises NoSpace: if the disk is full.
         """
         with grid_errors(path):
             if create:
                 disk.make_folders(path)
             elif not disk.exists(f"{path}/{NODE_FILE}"):
                 raise DiskFailed(
-                    "there is no data folder here",
+                    "no data folder found",
                     path,
-                    advice="mount its disk; where the node is new, start it once with --create",
+                    advice="mount its disk or, if the node is new, start it once with --create",
                 )
             lock = _take_lock(disk, path)
             try:
@@ -138,11 +139,11 @@ class DataFolder:
         )
 
     def within(self, relative: str) -> str:
-        """The path of something in it."""
+        """Return the path of a file in the data folder."""
         return f"{self.path}/{relative}"
 
     def close(self) -> None:
-        """Let another process open it."""
+        """Release the lock, so that another process can open the folder."""
         self._lock.close()
 
 
@@ -151,12 +152,12 @@ def _take_lock(disk: Disk, path: str) -> Lock:
         return disk.lock(f"{path}/lock")
     except BlockingIOError:
         raise DuplicateName(
-            "another process has this data folder open", path, advice="stop that one first"
+            "another process has this data folder open", path, advice="stop that process first"
         ) from None
 
 
 def _store(disk: Disk, path: str, record: _Record) -> GridError | None:
-    """Returns why the disk does not take it."""
+    """Write the file ``node``. Return the error if the disk is full or has failed."""
     content = json.dumps(record, indent=2) + "\n"
     try:
         with grid_errors(path):
@@ -176,13 +177,13 @@ def _read(disk: Disk, path: str) -> _Record | None:
         version = int(found["format"])
         if version > _FORMAT_VERSION:
             raise UnsupportedVersion(
-                f"the data folder has format {version}, and this release reads up to "
+                f"the data folder has format {version}, but this release reads only up to "
                 f"{_FORMAT_VERSION}",
                 path,
-                advice="start the release that made it",
+                advice="run the release that created it",
             )
         if len(bytes.fromhex(found["incarnation"])) != _INCARNATION_BYTES:
-            raise ValueError("an incarnation of another length")
+            raise ValueError("the incarnation has the wrong length")
         return _Record(
             format=version,
             grid_id=str(found["grid_id"]),
@@ -193,22 +194,24 @@ def _read(disk: Disk, path: str) -> _Record | None:
         )
     except (ValueError, KeyError, TypeError) as error:
         raise IntegrityError(
-            "the file cannot be understood",
+            "the node identity file cannot be parsed",
             f"{path}/{NODE_FILE}",
-            advice=f"put a copy of it back; or {BEGIN_ANEW}",
+            advice=f"restore it from a copy or, {REJOIN_ADVICE}",
         ) from error
 
 
 def _check_owner(record: _Record, path: str, identity: Identity) -> None:
     if record["grid_id"] != identity.grid_id:
         raise WrongGrid(
-            f"a data folder of grid {record['grid_id']}, and this node is of {identity.grid_id}",
+            f"the data folder belongs to grid {record['grid_id']}, but this node belongs to grid "
+            f"{identity.grid_id}",
             path,
-            advice="give the node a folder of its own",
+            advice="give the node its own data folder",
         )
     if (record["role"], record["name"]) != (identity.role.value, identity.name):
         raise InvalidRequest(
-            f"the data folder of {record['role']} {record['name']}, and this is {identity}",
+            f"the data folder belongs to {record['role']} {record['name']}, but this node is "
+            f"{identity}",
             path,
-            advice="give each node a folder of its own",
+            advice="give each node its own data folder",
         )

@@ -1,16 +1,14 @@
-"""The descriptors of this process: how many it may have, and who may take the last ones.
+"""The file descriptor limit of this process, and the reserve that connections may not use.
 
-Files and connections share one limit. The kernel gives out the lowest number that is free, so a
-connection is told by its own number how many are taken, and the high ones are kept back:
+Files and connections share one limit. The kernel always assigns the lowest free number, so a
+connection's own descriptor shows how many are in use. The high numbers are reserved:
 
 ==================  ====================================================
-the lower half      for every connection
-the third quarter   for connections of the grid's own nodes
-the last quarter    for files, and for connections that this node makes
+TABLE
 ==================  ====================================================
 
-Otherwise clients that only stay connected would keep a head from writing its vote, and a chunk
-server from its disk.
+Otherwise, idle clients could keep a head from writing its vote, or a chunk server from opening its
+files.
 """
 
 from __future__ import annotations
@@ -22,62 +20,64 @@ from filegrid.errors import Busy
 from filegrid.model import Identity, Role
 
 RETRY_SECONDS = 1.0
-"""Until a descriptor may be free again."""
+"""The retry delay after running out of descriptors or threads."""
 
 RETURN_SECONDS = 5.0
-"""Until a client that found no room may come again: each time costs a handshake."""
+"""The retry delay for a rejected client. It is longer because each attempt costs a handshake."""
 
 _USERS = frozenset({Role.CLIENT, Role.OPERATOR, Role.INVITED})
 
 
 def raise_limit() -> None:
-    """Take as many as this process may: what shells and systemd give at first is for programs that
-    use select()."""
+    """Raise the soft limit on open files to the hard limit.
+
+    The low default of shells and systemd exists only for programs that use select().
+    """
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(OSError, ValueError):  # it goes on with what it has
+    with suppress(OSError, ValueError):  # continue with the current limit
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
 def most_open() -> int:
-    """How many this process may have open at once."""
+    """Return the limit on open files for this process."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
 def no_descriptor(subject: str) -> Busy:
-    """What it means where a file or a connection cannot be opened for want of one."""
+    """Return the error for running out of file descriptors."""
     return Busy(
         "too many files are open",
         subject,
-        advice="raise the limit of open files (ulimit -Hn, LimitNOFILE)",
+        advice="raise the limit on open files (ulimit -Hn, LimitNOFILE)",
         retry_after_seconds=RETRY_SECONDS,
     )
 
 
 def no_thread(error: RuntimeError) -> Busy:
-    """What it means where the system gives this process no other thread."""
+    """Return the error for failing to start a thread."""
     return Busy(
         str(error),
         "this process",
-        advice="raise the limit of processes and threads (ulimit -u, TasksMax)",
+        advice="raise the limit on processes and threads (ulimit -u, TasksMax)",
         retry_after_seconds=RETRY_SECONDS,
     )
 
 
-def check_room(number: int, most: int, peer: Identity | None = None) -> None:
-    """Judge a connection that was accepted.
+def check_reserve(number: int, limit: int, peer: Identity | None = None) -> None:
+    """Check that an accepted connection is not using a reserved descriptor.
 
-    :param number: of its descriptor.
-    :param most: that may be open at once.
-    :param peer: who is at the other end, where that is known already.
-    :raises Busy: where its descriptor is kept for others.
+    :param number: the connection's file descriptor.
+    :param limit: the limit on open files.
+    :param peer: the peer's identity, if it is already known.
+    :raises Busy: if the descriptor is reserved for other uses.
     """
     if peer is not None and peer.role in _USERS:
-        taken, who = number >= most // 2, "clients"
+        taken, kind = number >= limit // 2, "clients"
     else:
-        taken, who = number >= most * 3 // 4, "connections"
+        taken, kind = number >= limit * 3 // 4, "connections"
     if taken:
         raise Busy(
-            f"it has as many {who} as its limit of {most} open files allows",
-            advice="close some, or raise that limit (ulimit -Hn, LimitNOFILE)",
+            f"the node has as many {kind} as its limit of {limit} open files allows",
+            advice="close some connections, or raise the limit (ulimit -Hn, LimitNOFILE)",
             retry_after_seconds=RETURN_SECONDS,
         )

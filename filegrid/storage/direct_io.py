@@ -1,7 +1,7 @@
-"""Bulk writes past the page cache: large pieces go from aligned buffers straight to the disk.
+"""Direct I/O for bulk writes: large pieces go from aligned buffers straight to the disk.
 
-The page cache costs a copy, and the kernel's work for every page, several times what the disk's
-own work costs; and what it gathers makes the last sync wait long.
+The page cache costs a copy and kernel work for every page, several times the cost of the disk write
+itself. Its accumulated dirty pages also make the final sync slow.
 """
 
 from __future__ import annotations
@@ -15,17 +15,17 @@ from collections.abc import Sequence
 from filegrid.runtime import Bytes, File
 
 ALIGNED_BYTES = 4096
-"""What addresses, offsets and lengths must be multiples of; no common disk asks for more."""
+"""The required alignment of addresses, offsets and lengths. No common disk needs more."""
 
 BUFFER_BYTES = 1024 * 1024
-"""Written by one call: less, and the disk waits for us more than we for it."""
+"""The size of one direct write. With less, the disk would mostly be waiting for the process."""
 
 MAX_BUFFERS = 32
-"""In use at once, 32 MiB in all; files above that number are written through the page cache."""
+"""The most buffers in use at once (32 MiB). Further files are written through the page cache."""
 
 
 class Buffers:
-    """Aligned buffers that are used again. Used from any thread."""
+    """A thread-safe pool of aligned buffers."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
@@ -33,14 +33,14 @@ class Buffers:
         self._made = 0
 
     def take(self) -> mmap.mmap | None:
-        """A buffer; None while too many are in use."""
+        """Return a buffer, or None if all are in use."""
         with self._lock:
             if self._spare:
                 return self._spare.pop()
             if self._made == MAX_BUFFERS:
                 return None
             self._made += 1
-        return mmap.mmap(-1, BUFFER_BYTES)  # anonymous memory begins at a page
+        return mmap.mmap(-1, BUFFER_BYTES)  # anonymous mappings are page-aligned
 
     def give(self, buffer: mmap.mmap) -> None:
         with self._lock:
@@ -48,14 +48,14 @@ class Buffers:
 
 
 class DirectFile:
-    """A :class:`filegrid.runtime.File` that gathers what is written in order.
+    """A :class:`filegrid.runtime.File` that buffers sequential writes for direct I/O.
 
-    A full buffer goes straight to the disk; a rest, and whatever is not in order, goes through
-    the page cache. A file that is closed without :meth:`datasync` may miss its last bytes.
+    A full buffer goes straight to the disk. Partial buffers and unaligned writes go through the
+    page cache. Closing the file without :meth:`datasync` may lose its last bytes.
 
-    :param plain: the file through the page cache, closed with this one.
-    :param fd: the same file, open for direct writing; closed with this one.
-    :param buffers: where its buffer comes from, and goes at the end.
+    :param plain: the same file opened normally. It is closed with this object.
+    :param fd: the same file opened for direct I/O. It is closed with this object.
+    :param buffers: the pool to which `buffer` is returned.
     """
 
     def __init__(self, plain: File, fd: int, buffer: mmap.mmap, buffers: Buffers) -> None:
@@ -63,7 +63,7 @@ class DirectFile:
         self._fd = fd
         self._buffer: mmap.mmap | None = buffer
         self._buffers = buffers
-        self._start = 0  # where in the file the buffer's first byte belongs
+        self._start = 0  # the file offset of the buffer's first byte
         self._filled = 0
 
     def pwrite(self, pieces: Sequence[Bytes], offset: int) -> None:
@@ -111,7 +111,7 @@ class DirectFile:
         self._plain.reserve(length)
 
     def start_writeback(self, offset: int, length: int) -> None:
-        """Most of it is on its way as it is written."""
+        """Do nothing, because most data already goes straight to the disk."""
 
     def uncache(self) -> None:
         self._plain.uncache()
@@ -136,7 +136,7 @@ class DirectFile:
         except OSError as error:
             if error.errno != errno.EINVAL:
                 raise
-            written = 0  # this disk wants something else of direct writes: never mind
+            written = 0  # the disk rejects this direct write, so use the page cache
         if written < BUFFER_BYTES:
             self._plain.pwrite([memoryview(buffer)[written:]], self._start + written)
         self._start += BUFFER_BYTES

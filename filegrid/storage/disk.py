@@ -1,7 +1,7 @@
-"""The file system of the machine, and what every user of a disk needs on top of the seam.
+"""The real file system, and helpers that work on any :class:`filegrid.runtime.Disk`.
 
-:class:`RealDisk` is :class:`filegrid.runtime.Disk` over system calls;
-:mod:`filegrid.simulation.machine.disk` is its twin.
+:class:`RealDisk` implements the interface with system calls, and
+    :mod:`filegrid.simulation.machine.disk` simulates it.
 """
 
 from __future__ import annotations
@@ -21,24 +21,25 @@ from filegrid.storage.descriptors import no_descriptor
 from filegrid.storage.direct_io import Buffers, DirectFile
 
 _MAX_PIECES: int = os.sysconf("SC_IOV_MAX")
-"""pwritev refuses more with EINVAL."""
+"""The most buffers per pwritev call. More would fail with EINVAL."""
 
 MIN_INODES = 64
-"""With fewer a file system takes no more files of ours: logs, fences and removals need some, too,
-as they need bytes (R22)."""
+"""With fewer free inodes, a file system counts as full. Logs, fence updates and removals need
+inodes as well as space (R22).
+"""
 
 # Python builds for an old C library, such as conda-forge's, lack the flags of preadv2 and pwritev2.
 _RWF_DSYNC: int | None = getattr(os, "RWF_DSYNC", None)
 _RWF_NOWAIT: int | None = getattr(os, "RWF_NOWAIT", None)
 
-_SYNC_FILE_RANGE_WRITE = 2  # from <fcntl.h>: start writing out dirty pages, wait for nothing
+_SYNC_FILE_RANGE_WRITE = 2  # from <fcntl.h>: start writeback without waiting
 
 
 def _find_sync_file_range() -> Callable[[int, int, int, int], int] | None:
     try:
         call = ctypes.CDLL(None).sync_file_range
     except (AttributeError, OSError):
-        return None  # not Linux; the last datasync then has all the work
+        return None  # not Linux; the final datasync does all the work
     call.argtypes = (ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint)
     found: Callable[[int, int, int, int], int] = call
     return found
@@ -48,16 +49,16 @@ _sync_file_range = _find_sync_file_range()
 
 
 def start_writeback(fd: int, offset: int = 0, length: int = 0) -> None:
-    """Let the disk begin with these bytes, by default with all, and wait for nothing."""
+    """Start writing a range, by default the whole file, to disk without waiting."""
     if _sync_file_range is not None:
-        # The result does not matter: the next sync reports what could not be written.
+        # Ignore the result: the next sync reports any write error.
         _sync_file_range(fd, offset, length, _SYNC_FILE_RANGE_WRITE)
 
 
 def pwrite_all(fd: int, pieces: Sequence[Bytes], offset: int, flags: int = 0) -> None:
-    """Write all pieces, one after the other, from `offset` on, in as few calls as that takes.
+    """Write all pieces consecutively at `offset`, in as few system calls as possible.
 
-    :param flags: of pwritev2.
+    :param flags: flags for pwritev2.
     """
     left = [memoryview(piece).cast("B") for piece in pieces if len(piece)]
     first = 0
@@ -72,7 +73,7 @@ def pwrite_all(fd: int, pieces: Sequence[Bytes], offset: int, flags: int = 0) ->
 
 
 def sync_folder(path: str | Path) -> None:
-    """Make the names in a folder of this machine durable."""
+    """Make the entries of a local folder durable."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         os.fsync(fd)
@@ -81,7 +82,7 @@ def sync_folder(path: str | Path) -> None:
 
 
 class RealFile:
-    """An open file of the machine."""
+    """An open file on the real file system."""
 
     def __init__(self, fd: int) -> None:
         self._fd = fd
@@ -117,7 +118,7 @@ class RealFile:
         data = bytearray(length)
         try:
             count = os.preadv(self._fd, [data], offset, _RWF_NOWAIT)
-        except OSError:  # it would wait, or this file system cannot tell
+        except OSError:  # not cached, or the file system does not support the flag
             return None
         return data if count == length else None
 
@@ -144,20 +145,20 @@ class RealFile:
 
     def datasync(self) -> None:
         if self._fd < 0:
-            raise OSError(errno.EBADF, os.strerror(errno.EBADF))  # fdatasync: a ValueError
+            raise OSError(errno.EBADF, os.strerror(errno.EBADF))  # fdatasync would raise ValueError
         os.fdatasync(self._fd)
 
     def close(self) -> None:
-        fd, self._fd = self._fd, -1  # later calls fail with EBADF, never reach another file
+        fd, self._fd = self._fd, -1  # later calls get EBADF rather than another file
         if fd >= 0:
             os.close(fd)
 
     def __del__(self) -> None:
-        self.close()  # a thread opened it for somebody who did not wait for it
+        self.close()  # in case a thread opened it for a caller that has cancelled
 
 
 class RealDisk:
-    """The file systems of the machine. What it makes is for its own user alone."""
+    """The real file system. Files and folders are created accessible only to their owner."""
 
     def __init__(self) -> None:
         self._buffers = Buffers()
@@ -170,7 +171,7 @@ class RealDisk:
         try:
             fd = os.open(path, os.O_WRONLY | os.O_DIRECT)
         except (OSError, AttributeError):
-            return plain  # this file system, or this system, has no direct writing
+            return plain  # direct I/O is not supported here
         buffer = self._buffers.take()
         if buffer is None:
             os.close(fd)
@@ -183,9 +184,9 @@ class RealDisk:
     def settle(self, path: str) -> None:
         with closing(self.open(path)) as file:
             with suppress(OSError):
-                file.datasync()  # it may fail for what an earlier process wrote: that is lost
+                file.datasync()  # may report a lost write of an earlier process
             try:
-                file.datasync()  # nothing is left that is yet to be written, and would stay cached
+                file.datasync()  # no dirty pages remain, so all can be evicted
             finally:
                 file.uncache()
 
@@ -229,7 +230,7 @@ class RealDisk:
 
     def lock(self, path: str) -> RealFile:
         try:
-            file = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # writable: NFS wants that
+            file = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)  # NFS needs write access to lock
         except OSError as error:
             if error.errno != errno.EROFS:
                 raise
@@ -242,8 +243,8 @@ class RealDisk:
         return RealFile(file)
 
     def database(self, path: str) -> sqlite3.Connection:
-        # SQLite lets others read what it makes, and its other files are as private as this one.
-        with suppress(OSError):  # which it tells of itself
+        # SQLite creates world-readable files, but gives its side files the main file's mode.
+        with suppress(OSError):  # SQLite reports any error itself
             if self.exists(path):
                 Path(path).chmod(0o600)
             else:
@@ -259,111 +260,118 @@ class RealDisk:
                 target.execute("PRAGMA synchronous = OFF")
                 copy_without(database, target, without)
         except sqlite3.Error as error:
-            code = errno.ENOSPC if says_full(error) else errno.EIO
+            code = errno.ENOSPC if is_disk_full(error) else errno.EIO
             raise OSError(code, str(error), path) from error
 
 
 def copy_without(
     database: sqlite3.Connection, target: sqlite3.Connection, tables: Sequence[str]
 ) -> None:
-    """Make `target` a copy, but with `tables` empty."""
-    target.execute("PRAGMA journal_mode = OFF")  # it is whole, or of no use
+    """Copy `database` to `target`, with `tables` emptied."""
+    target.execute("PRAGMA journal_mode = OFF")  # a partial copy is useless anyway
     database.backup(target)
-    target.execute("PRAGMA journal_mode = OFF")  # the copy brought its own
-    target.execute("PRAGMA secure_delete = ON")  # or what is deleted stays in free space
+    target.execute("PRAGMA journal_mode = OFF")  # the backup copied the source's mode
+    target.execute("PRAGMA secure_delete = ON")  # or deleted rows would remain in free pages
     for table in tables:
         target.execute(f"DELETE FROM {table}")
 
 
 def _has_inodes(status: os.statvfs_result) -> bool:
-    """Some file systems, as btrfs, count none, and never run out of them."""
+    """Return whether enough inodes are free. File systems such as btrfs have no inode limit."""
     return not status.f_files or status.f_favail >= MIN_INODES
 
 
 _ADVICE = {
-    errno.EROFS: "mount the file system writable; the kernel log says why it is not",
-    errno.EIO: "look into the kernel log and replace the disk",
-    errno.ENOENT: "see whether its disk is mounted",
-    errno.EACCES: "give this user the right to read and write it",
-    errno.EPERM: "give this user the right to read and write it",
+    errno.EROFS: "remount the file system read-write; the kernel log shows why it is read-only",
+    errno.EIO: "check the kernel log and replace the disk",
+    errno.ENOENT: "check that the disk is mounted",
+    errno.EACCES: "give this user read and write permission",
+    errno.EPERM: "give this user read and write permission",
 }
 
 
 @contextmanager
 def grid_errors(subject: str) -> Iterator[None]:
-    """The one place where an OSError, or what SQLite makes of one, becomes an error of the grid.
+    """Convert OSError and SQLite I/O errors into grid errors. This is the only place that does so.
 
-    :param subject: the chunk, file or folder that the work is about.
-    :raises NoSpace: where the disk or the quota is full.
-    :raises Busy: where this process, or the machine, has too many files open: the disk is well.
-    :raises DiskFailed: for every other one.
+    :param subject: the chunk, file or folder to name in the error.
+    :raises NoSpace: if the disk or the quota is full.
+    :raises Busy: if the process or the machine has too many open files, which is no disk failure.
+    :raises DiskFailed: for any other error.
     """
     try:
         yield
     except GridError:
-        raise  # some of them are OSErrors too
+        raise  # some grid errors are also OSErrors
     except OSError as error:
         if error.errno == errno.ENOSPC:
-            raise NoSpace("the disk is full", subject, advice="free or add space") from error
+            raise NoSpace(
+                "the disk is full", subject, advice="free some space or add a disk"
+            ) from error
         if error.errno == errno.EDQUOT:
-            what = "the disk quota of this user is full"
-            raise NoSpace(what, subject, advice="free space, or raise the quota") from error
+            what = "this user's disk quota is full"
+            raise NoSpace(what, subject, advice="free some space or raise the quota") from error
         if error.errno in (errno.EMFILE, errno.ENFILE):
             raise no_descriptor(subject) from error
         code = error.errno or errno.EIO
         what = f"the disk failed ({os.strerror(code)})"
         raise DiskFailed(what, subject, advice=_ADVICE.get(code, "")) from error
     except sqlite3.OperationalError as error:
-        if says_full(error):
-            raise NoSpace("the disk is full", subject, advice="free or add space") from error
+        if is_disk_full(error):
+            raise NoSpace(
+                "the disk is full", subject, advice="free some space or add a disk"
+            ) from error
         raise DiskFailed(f"the disk failed ({error})", subject) from error
 
 
-def says_full(error: sqlite3.Error) -> bool:
-    """Whether SQLite found the disk full. Python 3.10 gives its words, and not its code."""
+def is_disk_full(error: sqlite3.Error) -> bool:
+    """Return whether an SQLite error means a full disk. Python 3.10 exposes no error code."""
     return "full" in str(error)
 
 
 def read_file(disk: Disk, path: str) -> bytes:
-    """All of a small file. :raises OSError: where it is missing or cannot be read."""
+    """Return the contents of a small file.
+
+    :raises OSError: if the file is missing or unreadable.
+    """
     with closing(disk.open(path)) as file:
         return file.pread(file.size(), 0)
 
 
 def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> bytes:
-    """All of a file, as the disk has it from now on: see :meth:`Disk.settle`.
+    """Return a file's durable contents (see :meth:`Disk.settle`).
 
-    Of what a failed sync left unwritten some kernels give zeros then, and others an error. So where
-    memory has all of the file, and the disk has not, it is written again.
+    After a failed sync, some kernels return zeros for the unwritten data and others an error. If
+    the page cache has the whole file but the disk does not, the file is therefore rewritten.
 
-    :param is_good: whether what memory shows is worth that.
-    :raises OSError: where it cannot be read, and memory has nothing better.
+    :param is_good: returns whether the cached contents are valid and worth rewriting.
+    :raises OSError: if the file is unreadable and the cache has no valid copy.
     """
     with closing(disk.open(path)) as file:
         cached = file.pread_cached(file.size(), 0)
     disk.settle(path)
     if cached is None:
         return read_file(disk, path)
-    shown = bytes(cached)
+    cached_bytes = bytes(cached)
     try:
         data = read_file(disk, path)
-        if data == shown or not is_good(shown):
+        if data == cached_bytes or not is_good(cached_bytes):
             return data
     except OSError as error:
-        if error.errno != errno.EIO or not is_good(shown):
+        if error.errno != errno.EIO or not is_good(cached_bytes):
             raise
-    replace_file(disk, path, shown)
-    return shown
+    replace_file(disk, path, cached_bytes)
+    return cached_bytes
 
 
 def try_to_write(disk: Disk, folder: str, length: int = 1) -> None:
-    """See whether a folder takes a file of so many bytes: a quota shows in nothing else.
+    """Check that a folder accepts a file of `length` bytes. Nothing else reveals a full quota.
 
-    :raises OSError: where it does not.
+    :raises OSError: if the write fails.
     """
     path = f"{folder}/probe"
     with suppress(FileNotFoundError):
-        disk.remove(path)  # of a crash
+        disk.remove(path)  # left by a crash
     with closing(disk.create(path)) as file:
         try:
             file.reserve(length)
@@ -375,9 +383,8 @@ def try_to_write(disk: Disk, folder: str, length: int = 1) -> None:
 
 
 @contextmanager
-def whole_or_gone(disk: Disk, path: str) -> Iterator[None]:
-    """Where a new file cannot be written, take away what there is of it: a full disk has no room
-    for that."""
+def remove_on_error(disk: Disk, path: str) -> Iterator[None]:
+    """Remove a partly written file if the block fails, so that it does not occupy a full disk."""
     try:
         yield
     except OSError:
@@ -387,17 +394,17 @@ def whole_or_gone(disk: Disk, path: str) -> Iterator[None]:
 
 
 def replace_file(disk: Disk, path: str, content: bytes, *, beside: str = "") -> None:
-    """Give a small file new contents, durably: after a crash it has the old or the new ones.
+    """Replace a small file atomically and durably.
 
-    :param beside: a name in the same folder without which that is another one: the empty folder
-        under the mount point of a disk that went, and comes back with the old contents.
-    :raises OSError: where that failed; the file then has the old or the new contents.
+    :param beside: a file that must exist in the same folder. Its absence means that the disk was
+        unmounted and the write went to the bare mount point, so the old contents would return.
+    :raises OSError: if the replacement failed. The file then has the old or the new contents.
     """
     folder = path.rpartition("/")[0] or "/"
     temporary = f"{path}.tmp"
     with suppress(FileNotFoundError):
-        disk.remove(temporary)  # of a crash
-    with whole_or_gone(disk, temporary), closing(disk.create(temporary)) as file:
+        disk.remove(temporary)  # left by a crash
+    with remove_on_error(disk, temporary), closing(disk.create(temporary)) as file:
         file.pwrite([content], 0)
         file.datasync()
     disk.rename(temporary, path)

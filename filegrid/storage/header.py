@@ -1,4 +1,4 @@
-"""The page that a file begins with: what it is, in which version, and what it says of itself.
+"""The header page that begins many of FileGrid's files: a magic number, a version and a body.
 
 ================  ================  ==========================================================
 offset            bytes             what
@@ -27,11 +27,11 @@ from filegrid.errors import IntegrityError, UnsupportedVersion
 _PREFIX = struct.Struct(">8sHHI")
 _CHECKSUM_BYTES = 16
 FRONT_BYTES = _PREFIX.size + _CHECKSUM_BYTES
-"""Before the body."""
+"""The size of the fixed fields before the body."""
 
 
 def encode(magic: bytes, version: int, body: bytes, page_bytes: int) -> bytes:
-    """A page of this length, in which the body has to fit."""
+    """Encode a header page of `page_bytes` bytes. The body must fit in it."""
     assert len(body) <= page_bytes - FRONT_BYTES, len(body)
     prefix = _PREFIX.pack(magic, version, 0, len(body))
     rest = body.ljust(page_bytes - FRONT_BYTES, b"\0")
@@ -41,13 +41,14 @@ def encode(magic: bytes, version: int, body: bytes, page_bytes: int) -> bytes:
 def decode(
     page: bytes, magic: bytes, version: int, *, kind: str, subject: str, advice: str = ""
 ) -> bytes:
-    """The body.
+    """Verify a header page and return its body.
 
-    :param version: the newest one that this release reads.
-    :param kind: what errors call the file; :param subject: which one it is.
-    :param advice: what to do about a damaged one.
-    :raises IntegrityError: where the page is damaged, or of another kind of file.
-    :raises UnsupportedVersion: where a newer release wrote it.
+    :param version: the newest version that this release reads.
+    :param kind: the kind of file, for error messages.
+    :param subject: the file to name in errors.
+    :param advice: the advice to give if the page is damaged.
+    :raises IntegrityError: if the page is damaged or belongs to another kind of file.
+    :raises UnsupportedVersion: if a newer release wrote the page.
     """
     prefix, rest = page[: _PREFIX.size], page[FRONT_BYTES:]
     if page[_PREFIX.size : FRONT_BYTES] != _checksum(prefix, rest):
@@ -57,7 +58,7 @@ def decode(
         raise IntegrityError(f"this is not a {kind}", subject)
     if found_version > version:
         raise UnsupportedVersion(
-            f"the {kind} has format {found_version}, and this release reads up to {version}",
+            f"the {kind} has format {found_version}, but this release reads only up to {version}",
             subject,
             advice="use the release that wrote it, or a later one",
         )

@@ -8,7 +8,7 @@ from twisted.logger import capturedLogs
 from twisted.trial import unittest
 
 from filegrid.errors import Unavailable
-from filegrid.net.tasks import Loop, begun, claimed, shielded
+from filegrid.net.tasks import Loop, release_if_cancelled, shielded, start_eagerly
 
 
 class Shielded(unittest.SynchronousTestCase):
@@ -54,11 +54,11 @@ class Claimed(unittest.SynchronousTestCase):
         """What comes when nobody waits any more is released, and only then."""
         released: list[str] = []
         opening: Deferred[str] = Deferred()
-        waiting = claimed(opening, released.append)
+        waiting = release_if_cancelled(opening, released.append)
         opening.callback("a file")
         self.assertEqual((self.successResultOf(waiting), released), ("a file", []))
         late: Deferred[str] = Deferred()
-        waiting = claimed(late, released.append)
+        waiting = release_if_cancelled(late, released.append)
         waiting.cancel()
         self.failureResultOf(waiting, CancelledError)
         self.assertEqual(released, [])
@@ -96,7 +96,7 @@ class Begun(unittest.SynchronousTestCase):
         async def work() -> None:
             done.append(1)
 
-        self.assertIs(begun(work()), None)
+        self.assertIs(start_eagerly(work()), None)
         self.assertEqual(done, [1])
 
     def test_goes_on(self) -> None:
@@ -112,7 +112,7 @@ class Begun(unittest.SynchronousTestCase):
                 found.append(error.what)
             return found
 
-        going = begun(work())
+        going = start_eagerly(work())
         assert going is not None
         first.callback(1)
         self.assertNoResult(going)
@@ -128,11 +128,11 @@ class Begun(unittest.SynchronousTestCase):
             raise Unavailable("away")
 
         step: Deferred[int] = Deferred()
-        going = begun(work(step))
+        going = start_eagerly(work(step))
         assert going is not None
         step.callback(1)
         self.failureResultOf(going, Unavailable)
-        self.assertRaises(Unavailable, begun, work(None))
+        self.assertRaises(Unavailable, start_eagerly, work(None))
 
     def test_cancelled(self) -> None:
         """Cancelling cancels what is waited for, and the work learns of it."""
@@ -145,7 +145,7 @@ class Begun(unittest.SynchronousTestCase):
             except CancelledError:
                 found.append("cancelled")
 
-        going = begun(work())
+        going = start_eagerly(work())
         assert going is not None
         going.cancel()
         self.assertEqual(found, ["cancelled"])

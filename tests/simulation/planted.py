@@ -456,7 +456,7 @@ def _late_servers_waited_for(patch: Patch) -> None:
 
 def _writers_not_discarded(patch: Patch) -> None:
     """What was begun for nobody, as its disk hung, is kept."""
-    patch(receiver, "claimed", lambda beginning, _: beginning)
+    patch(receiver, "release_if_cancelled", lambda beginning, _: beginning)
 
 
 def _state_not_synced(patch: Patch) -> None:

@@ -9,7 +9,7 @@ from filegrid.client.local.source import LocalSource
 from filegrid.client.stat import Stat
 from filegrid.hashing import file_digest
 from filegrid.model import Digest, digest_over
-from filegrid.net.tasks import claimed
+from filegrid.net.tasks import release_if_cancelled
 from filegrid.runtime import Runtime
 
 
@@ -23,7 +23,7 @@ async def is_same(runtime: Runtime, local: Path | bytes, stat: Stat) -> bool:
         if len(local) != stat.size:
             return False
         return file_digest(BytesIO(local), stat.chunk_bytes)[1].hex() == stat.digest
-    source = await claimed(runtime.threads.run(LocalSource, local), LocalSource.close)
+    source = await release_if_cancelled(runtime.threads.run(LocalSource, local), LocalSource.close)
     try:
         if source.size != stat.size:
             return False

@@ -15,7 +15,7 @@ from filegrid.client.local.target import DEFAULT_OPTIONS, Like, LocalTarget, Sma
 from filegrid.client.read.content import Content
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.model import BLOCK_BYTES, digest_over
-from filegrid.net.tasks import claimed
+from filegrid.net.tasks import release_if_cancelled
 from filegrid.runtime import Runtime
 
 CHUNKS_IN_FLIGHT = 3
@@ -88,7 +88,7 @@ async def open_for(
     opening = runtime.threads.run(
         lambda: open_target(path, overwrite=overwrite, token=token, like=like)
     )
-    return await claimed(opening, _let_go)
+    return await release_if_cancelled(opening, _let_go)
 
 
 def _let_go(target: LocalTarget | BinaryIO) -> None:

@@ -18,7 +18,7 @@ from filegrid.client.core.batching import Asked, Batches
 from filegrid.errors import GridError, InvalidRequest, from_fault
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
-from filegrid.protocol.connection import Written, tags_by_type
+from filegrid.protocol.connection import SerializedRequest, tags_by_type
 from filegrid.protocol.frames import embed, tag
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import values_pb2 as wire
@@ -43,7 +43,7 @@ _CHANGES = tag(head_pb2.ChangeMany.CHANGES_FIELD_NUMBER)
 _ONCE = tag(head_pb2.ChangeMany.Change.ONCE_FIELD_NUMBER)
 _KINDS = tags_by_type(head_pb2.ChangeMany.Change.DESCRIPTOR.oneofs_by_name["change"])
 
-Packed: TypeAlias = tuple[Written, wire.Once]
+Packed: TypeAlias = tuple[SerializedRequest, wire.Once]
 """A serialized change and its idempotency key. Retries reuse the serialized form."""
 
 
@@ -51,7 +51,7 @@ def pack(request: Message, once: wire.Once) -> Packed | None:
     """Serialize a change for batching, or return None if it must be sent alone."""
     if request.DESCRIPTOR.full_name not in _KINDS:
         return None
-    written = Written.of(request)
+    written = SerializedRequest.of(request)
     contents = len(request.data) if isinstance(request, wire.Publish) else 0
     return (written, once) if len(written.data) - contents <= MAX_CHANGE_BYTES else None
 
@@ -91,7 +91,7 @@ class Bundles:
         timeout_seconds: float,
     ) -> Sequence[Message | GridError]:
         """Send at most `MAX_CHANGES` changes in one call, and return the result of each."""
-        changes = list(zip(map(Written.of, requests), numbers, strict=True))
+        changes = list(zip(map(SerializedRequest.of, requests), numbers, strict=True))
         return await _call_batch(link, self._acting_for, changes, timeout_seconds)
 
     async def close(self) -> None:
@@ -144,14 +144,14 @@ async def _send(link: Link, acting_for: str, changes: Sequence[_Change]) -> None
             one.done(outcome)
 
 
-def _serialize_batch(changes: Sequence[Packed]) -> Written:
+def _serialize_batch(changes: Sequence[Packed]) -> SerializedRequest:
     """Serialize a ChangeMany directly, so that inline data is copied only once."""
     pieces: list[bytes] = []
     for (kind, data), once in changes:
         number = once.SerializeToString()
         before = embed(_ONCE, len(number)) + number + embed(_KINDS[kind.full_name], len(data))
         pieces += embed(_CHANGES, len(before) + len(data)), before, data
-    return Written(head_pb2.ChangeMany.DESCRIPTOR, b"".join(pieces))
+    return SerializedRequest(head_pb2.ChangeMany.DESCRIPTOR, b"".join(pieces))
 
 
 async def _call_batch(

@@ -33,7 +33,7 @@ from filegrid.errors import (
     VersionConflict,
 )
 from filegrid.levels import Level
-from filegrid.net.tasks import claimed
+from filegrid.net.tasks import release_if_cancelled
 
 MIN_CHECKPOINT_SECONDS = 1.0
 MAX_CHECKPOINT_SECONDS = 10.0
@@ -50,7 +50,7 @@ async def upload_resumably(
     :raises SourceChanged: where it changes meanwhile.
     """
     run = client.context.runtime.threads.run
-    source = await claimed(run(LocalSource, path), LocalSource.close)
+    source = await release_if_cancelled(run(LocalSource, path), LocalSource.close)
     upload = _ResumableUpload(client, writer.with_local_attributes(source.info), source)
     try:
         return await upload.run(kept)

@@ -41,7 +41,7 @@ from filegrid.model import (
     join_path,
     split_path,
 )
-from filegrid.net.tasks import claimed
+from filegrid.net.tasks import release_if_cancelled
 from filegrid.protocol.wire.values_pb2 import Attributes, Publish
 from filegrid.runtime import Bytes
 
@@ -83,7 +83,7 @@ class FileWriter:
         :raises SourceChanged: where it changed otherwise; nothing is published then.
         """
         opening = self.context.runtime.threads.run(partial(open_source, source, is_file=is_file))
-        opened = await claimed(opening, _let_go)
+        opened = await release_if_cancelled(opening, _let_go)
         if isinstance(opened, Whole):
             return await self.with_local_attributes(opened.info).from_bytes(opened.data)
         try:

@@ -29,7 +29,7 @@ from filegrid.levels import Level, supported_level
 from filegrid.lru import LruCache
 from filegrid.model import Chunk, ChunkId, ChunkLayout, ContentId, Digest, extent_ends
 from filegrid.net.rpc.link import Link
-from filegrid.net.tasks import Ends, Tasks
+from filegrid.net.tasks import FatalCheck, Tasks
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import Assemble, Hop, WriteChunk, Written
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
@@ -66,7 +66,7 @@ class ExtentMerger(Worker):
         fleet: Fleet,
         writer: ChunkWriter,
         *,
-        ends: Ends,
+        ends: FatalCheck,
     ) -> None:
         self._runtime = runtime
         self._namespace = namespace

@@ -17,7 +17,7 @@ from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.servers.roster import RecordEvent
 from filegrid.head.state.view import NamespaceView
 from filegrid.model import ChunkId
-from filegrid.net.tasks import Ends
+from filegrid.net.tasks import FatalCheck
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.head_pb2 import Work
 from filegrid.runtime import Runtime
@@ -41,7 +41,7 @@ class Healing:
         namespace: NamespaceView,
         reach: ReachabilityMonitor,
         *,
-        ends: Ends,
+        ends: FatalCheck,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
         tell: RecordEvent,
     ) -> None:

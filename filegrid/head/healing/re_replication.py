@@ -19,7 +19,7 @@ from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
-from filegrid.net.tasks import Ends, Tasks
+from filegrid.net.tasks import FatalCheck, Tasks
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import Runtime
 
@@ -55,7 +55,7 @@ class Repair(Worker):
         namespace: NamespaceView,
         reach: ReachabilityMonitor,
         *,
-        ends: Ends,
+        ends: FatalCheck,
         mib_per_second: float,
     ) -> None:
         self.running: dict[ChunkId, str] = {}

@@ -27,7 +27,7 @@ from filegrid.head.worker import Worker
 from filegrid.levels import Level
 from filegrid.model import digest_of
 from filegrid.net.chunks.write_batch import MAX_BYTES, count_fitting
-from filegrid.net.tasks import Ends, Tasks, gather
+from filegrid.net.tasks import FatalCheck, Tasks, gather
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.chunk_pb2 import StoreChunks
 from filegrid.protocol.wire.values_pb2 import ChunkRef
@@ -85,7 +85,7 @@ class InlineFlusher(Worker):
         voters: Callable[[], int],
         level: Callable[[], int],
         has_room: Callable[[], bool],
-        ends: Ends,
+        ends: FatalCheck,
     ) -> None:
         self._runtime = runtime
         self._settings = settings

@@ -14,8 +14,8 @@ from types import TracebackType
 
 from filegrid.errors import Busy, DiskFailed, GridError, IntegrityError, NoSpace, Unavailable
 from filegrid.runtime import Disk
-from filegrid.storage.data_folder import BEGIN_ANEW, NODE_FILE, DataFolder
-from filegrid.storage.disk import grid_errors, read_file, replace_file, says_full, try_to_write
+from filegrid.storage.data_folder import NODE_FILE, REJOIN_ADVICE, DataFolder
+from filegrid.storage.disk import grid_errors, is_disk_full, read_file, replace_file, try_to_write
 
 _MARKER = "damaged"
 
@@ -27,7 +27,7 @@ _FREE = "free or add disk space, then restart the head"
 def as_corruption(error: BaseException | None) -> GridError | None:
     """Translate SQLite's corruption and I/O errors to a GridError; return None for others."""
     if type(error) is sqlite3.DatabaseError:
-        return IntegrityError(f"the metadata database is corrupt ({error})", advice=BEGIN_ANEW)
+        return IntegrityError(f"the metadata database is corrupt ({error})", advice=REJOIN_ADVICE)
     if isinstance(error, sqlite3.OperationalError) and "disk I/O error" in str(error):
         # SQLite reports all unclassified errors this way, including an exceeded disk quota.
         return DiskFailed(f"disk I/O on the metadata database failed ({error})", advice=_CHECK_DISK)
@@ -38,7 +38,7 @@ def as_fatal_error(error: BaseException | None) -> GridError:
     """Convert an exception that stops the head to the GridError to report."""
     if isinstance(error, GridError):
         return error
-    if isinstance(error, sqlite3.OperationalError) and says_full(error):
+    if isinstance(error, sqlite3.OperationalError) and is_disk_full(error):
         return NoSpace("the disk is full", advice=_FREE)
     return as_corruption(error) or Unavailable(f"{error!r}")
 
@@ -131,4 +131,4 @@ def refuse_if_corrupt(disk: Disk, folder: DataFolder) -> None:
     with grid_errors(marker):
         if disk.exists(marker):
             what = read_file(disk, marker).decode("utf-8", "replace").strip()
-            raise IntegrityError(what, folder.path, advice=BEGIN_ANEW)
+            raise IntegrityError(what, folder.path, advice=REJOIN_ADVICE)

@@ -26,7 +26,7 @@ from filegrid.head.log.head_log import HeadLog
 from filegrid.head.log.rollback import DiskProgress, RollbackDetector
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
-from filegrid.protocol.connection import Written
+from filegrid.protocol.connection import SerializedRequest
 from filegrid.protocol.frames import embed, tag
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Runtime
@@ -126,10 +126,10 @@ class _Message:
     first: int
     count: int
     commit_index: int
-    request: Written
+    request: SerializedRequest
 
 
-def _serialize(request: wire.AppendEntries, entries: Sequence[EncodedEntry]) -> Written:
+def _serialize(request: wire.AppendEntries, entries: Sequence[EncodedEntry]) -> SerializedRequest:
     """Serialize a request with its entries, copying their bytes only once.
 
     With many inline files, entries are most of what a leader sends.
@@ -137,7 +137,7 @@ def _serialize(request: wire.AppendEntries, entries: Sequence[EncodedEntry]) -> 
     pieces = [request.SerializeToString()]
     for one in entries:
         pieces += embed(_ENTRIES, len(one.data)), one.data
-    return Written(request.DESCRIPTOR, b"".join(pieces))
+    return SerializedRequest(request.DESCRIPTOR, b"".join(pieces))
 
 
 class LogReplicator:

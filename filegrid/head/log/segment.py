@@ -37,7 +37,7 @@ from filegrid.formats import LOG
 from filegrid.head.log.entry import EncodedEntry
 from filegrid.model import hash_into
 from filegrid.runtime import File
-from filegrid.storage.data_folder import BEGIN_ANEW
+from filegrid.storage.data_folder import REJOIN_ADVICE
 
 MAX_GROUP_BYTES = 128 * 1024 * 1024
 """The largest valid group, well above any commit group or command. A larger one is corrupt."""
@@ -59,7 +59,7 @@ class DamagedLog(IntegrityError):
     """
 
     def __init__(self, path: str, offset: int) -> None:
-        super().__init__(f"the log is damaged at byte {offset}", path, advice=BEGIN_ANEW)
+        super().__init__(f"the log is damaged at byte {offset}", path, advice=REJOIN_ADVICE)
         self.offset = offset
 
 

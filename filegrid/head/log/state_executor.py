@@ -18,7 +18,7 @@ from filegrid.head.state.namespace import Namespace
 from filegrid.net.tasks import shielded
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 from filegrid.runtime import Runtime
-from filegrid.storage.disk import says_full
+from filegrid.storage.disk import is_disk_full
 
 T = TypeVar("T")
 
@@ -95,13 +95,16 @@ class StateExecutor:
         self._full_until = -math.inf
 
     @property
-    def most(self) -> int:
+    def batch_size(self) -> int:
         """The most entries to pass to :meth:`apply` at a time."""
         return MAX_APPLIED_PER_TICK if self._applies_on_reactor else MAX_APPLIED
 
     async def apply(self, entries: Sequence[Entry]) -> list[Outcome]:
         """Apply entries to the namespace and return their outcomes."""
-        if not self._applies_on_reactor or not all(is_cheap(entry.command) for entry in entries):
+        is_small = len(entries) <= MAX_APPLIED_PER_TICK and all(
+            is_cheap(entry.command) for entry in entries
+        )
+        if not self._applies_on_reactor or not is_small:
             return await self.run(self._namespace.apply, entries)
         with self._timed():
             return self._namespace.apply(entries, hold=True)
@@ -133,7 +136,7 @@ class StateExecutor:
         try:
             return await self.run(work)
         except sqlite3.OperationalError as error:
-            if not says_full(error):
+            if not is_disk_full(error):
                 raise
         now = self._clock.seconds()
         if (

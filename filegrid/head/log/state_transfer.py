@@ -23,7 +23,7 @@ from filegrid.head.state.schema import read_registers
 from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Disk, File, Runtime
-from filegrid.storage.data_folder import BEGIN_ANEW, DataFolder
+from filegrid.storage.data_folder import REJOIN_ADVICE, DataFolder
 from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 PIECE_BYTES = 1024 * 1024
@@ -257,7 +257,7 @@ def reconcile_log(disk: Disk, folder: DataFolder, journal: Journal, state: Names
                 f"the log ends at entry {journal.last_index}, but the state has applied entry "
                 f"{applied_index}",
                 folder.path,
-                advice=BEGIN_ANEW,
+                advice=REJOIN_ADVICE,
             )
         _restart_log(journal, state)
     elif journal.first_index <= applied_index:

@@ -22,13 +22,13 @@ from filegrid.head.state.nodes import totals
 from filegrid.head.state.schema import ROOT, SECRET_TABLES, read_registers
 from filegrid.model import OPERATORS
 from filegrid.net.rpc.calls import Caller, answers
-from filegrid.net.tasks import Tasks, claimed, shielded
+from filegrid.net.tasks import Tasks, release_if_cancelled, shielded
 from filegrid.protocol.wire import backup_pb2 as wire
 from filegrid.protocol.wire import frame_pb2
 from filegrid.runtime import File, Runtime
 from filegrid.storage.backup_file import HEADER_BYTES, encode_header
 from filegrid.storage.data_folder import DataFolder
-from filegrid.storage.disk import grid_errors, whole_or_gone
+from filegrid.storage.disk import grid_errors, remove_on_error
 
 MAX_PIECE_BYTES = 256 * 1024
 """The most backup bytes per response. Encrypting more would noticeably stall the reactor."""
@@ -120,7 +120,9 @@ class Backups:
         try:
             with self._guard, grid_errors(path):
                 async with self._whole():
-                    return await claimed(self._lane.run(self._copy, path), self._remove)
+                    return await release_if_cancelled(
+                        self._lane.run(self._copy, path), self._remove
+                    )
         except BaseException:
             self._paths.discard(path)
             raise
@@ -212,7 +214,7 @@ class Backups:
                 check_integrity(database)  # or corruption would eventually reach every backup
                 header = describe(database, round(self._runtime.wall_seconds() * 1000))
                 self._need_space(_bytes_of(database))
-                with whole_or_gone(self._disk, path):
+                with remove_on_error(self._disk, path):
                     self._disk.copy_database(database, path, without=SECRET_TABLES)
             file = self._disk.open(path)
             header.length, header.digest = file.size(), _digest(file)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from filegrid.errors import Unavailable
 from filegrid.model import Address, ChunkId
 from filegrid.net.rpc.dial import DataPool
-from filegrid.net.tasks import claimed
+from filegrid.net.tasks import release_if_cancelled
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.runtime import LentFile, Runtime
 
@@ -36,7 +36,7 @@ async def open_local(
     lent = await pool.ask(address, request, wire.Lent, timeout_seconds=LEND_SECONDS)
     borrowing = runtime.threads.run(lending.borrow, lent.socket, lent.token)
     try:
-        return await claimed(borrowing, LentFile.close), lent
+        return await release_if_cancelled(borrowing, LentFile.close), lent
     except OSError as error:
         raise Unavailable(
             f"cannot receive the chunk's file descriptor ({error})", str(address)

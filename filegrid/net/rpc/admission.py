@@ -9,7 +9,7 @@ from twisted.logger import Logger
 from filegrid.errors import Busy, GridError, NotPermitted
 from filegrid.net.rpc.link import Link
 from filegrid.runtime import Runtime
-from filegrid.storage.descriptors import check_room
+from filegrid.storage.descriptors import check_reserve
 
 LOG_INTERVAL_SECONDS = 60.0
 """The minimum interval between log lines about rejections, because rejected peers keep retrying."""
@@ -33,7 +33,7 @@ class Admission:
         assert link.transport is not None
         try:
             self._runtime.revocations.check(link.peer)
-            check_room(link.transport.descriptor, self._runtime.most_open, link.peer)
+            check_reserve(link.transport.descriptor, self._runtime.most_open, link.peer)
         except (Busy, NotPermitted) as error:
             now = self._runtime.clock.seconds()
             if now - self._logged_at >= LOG_INTERVAL_SECONDS:

@@ -12,7 +12,7 @@ from filegrid.monitoring.tracer import Tracer
 from filegrid.net.rpc.calls import Caller, Method, Service
 from filegrid.net.rpc.exchange import Sink
 from filegrid.net.rpc.link import Link, Reply
-from filegrid.net.tasks import begun
+from filegrid.net.tasks import start_eagerly
 from filegrid.protocol.connection import CallReceived, DataReceived
 from filegrid.trace import Trace, enter, leave
 
@@ -49,7 +49,7 @@ class Dispatcher:
         if call.trace_id:
             trace = Trace(call.trace_id, self._tracer.now, call.wants_spent)
         token = enter(trace)  # even if None, to mask the trace of another request
-        work = begun(self._answer(event, trace))
+        work = start_eagerly(self._answer(event, trace))
         leave(token)
         if work is not None and not work.called:
             self._working[event.call.id] = work

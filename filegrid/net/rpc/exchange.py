@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import Cancelled, GridError, MalformedFrame
 from filegrid.model import Identity
-from filegrid.protocol.connection import DataReceived, Written
+from filegrid.protocol.connection import DataReceived, SerializedRequest
 from filegrid.protocol.wire import frame_pb2 as wire
 from filegrid.trace import Trace
 
@@ -96,7 +96,7 @@ class Exchange:
         timeout_seconds: float,
         sink: Sink | None,
         trace: Trace | None,
-        request: Message | Written,
+        request: Message | SerializedRequest,
     ) -> None:
         self._trace = trace
         self._request = request.DESCRIPTOR

@@ -36,7 +36,7 @@ from filegrid.protocol.connection import (
     HelloReceived,
     PeerGaveUp,
     ReplyReceived,
-    Written,
+    SerializedRequest,
 )
 from filegrid.protocol.frames import Plane
 from filegrid.protocol.wire import frame_pb2 as wire
@@ -98,7 +98,7 @@ class Link(TwistedProtocol):
     :ivar on_end: called once, when the link can no longer make calls.
     """
 
-    transport: Transport | None  # type: ignore[assignment]  # what our networks give is more
+    transport: Transport | None  # type: ignore[assignment]  # our transports have more methods
 
     def __init__(
         self,
@@ -177,7 +177,7 @@ class Link(TwistedProtocol):
 
     def open(
         self,
-        request: Message | Written,
+        request: Message | SerializedRequest,
         *,
         timeout_seconds: float,
         once: Once | None = None,
@@ -211,7 +211,7 @@ class Link(TwistedProtocol):
 
     async def call(
         self,
-        request: Message | Written,
+        request: Message | SerializedRequest,
         answer: type[Answer],
         *,
         timeout_seconds: float,

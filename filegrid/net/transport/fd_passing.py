@@ -1,8 +1,8 @@
-"""Open files handed to other processes of this machine over a Unix socket.
+"""Pass open files to other processes on this machine over a Unix socket.
 
-The socket's name is in the abstract namespace: it needs no folder, ends with its process, and is
-seen by the processes of this machine alone. Who may have which file was settled elsewhere; here a
-token of 16 random bytes, good once and for seconds, stands for that.
+The socket is in the abstract namespace, so it needs no folder, disappears with its process, and is
+visible only on this machine. Authorization happens elsewhere. Here it is represented by a token of
+16 random bytes that is valid once, for a few seconds.
 """
 
 from __future__ import annotations
@@ -25,19 +25,19 @@ from filegrid.storage.disk import RealFile
 TOKEN_BYTES = 16
 
 LENT_SECONDS = 5.0
-"""A file that nobody fetches for so long is closed: each is a descriptor of ours."""
+"""An offered file that is not collected within this time is closed, to free its descriptor."""
 
 MAX_LENT = 128
-"""Files that wait to be fetched; above it the reader is told to take the bytes over the network."""
+"""The most files awaiting collection. Beyond that, readers must use the network."""
 
 BORROW_SECONDS = 2.0
-"""A lender that does not hand the file over in this time has no time to read it either."""
+"""The timeout for the hand-over. A server that is this slow would also be slow to read the file."""
 
 
 class DescriptorLending:
-    """:class:`filegrid.runtime.Lending` with SCM_RIGHTS. Listens once something is lent.
+    """The real :class:`filegrid.runtime.Lending`, using SCM_RIGHTS. It listens from the first use.
 
-    :param reactor: Twisted's.
+    :param reactor: the Twisted reactor.
     """
 
     def __init__(self, reactor: Any) -> None:
@@ -47,14 +47,17 @@ class DescriptorLending:
         self._lent: dict[bytes, tuple[File, IDelayedCall]] = {}
 
     def lend(self, file: File) -> tuple[str, bytes]:
-        """:raises Busy: where too many files wait; the file is closed then."""
+        """Offer a file for collection, and return the socket name and the token.
+
+        :raises Busy: if too many files are awaiting collection. The file is closed.
+        """
         if len(self._lent) >= MAX_LENT:
             file.close()
-            raise Busy(f"{MAX_LENT} files wait to be fetched")
+            raise Busy(f"{MAX_LENT} file descriptors are already awaiting collection")
         if not self._name:
             name = f"filegrid-{secrets.token_hex(16)}"
-            self._port = self._reactor.listenUNIX(f"\0{name}", _Desk(self))
-            # Twisted would write the name into the log, and `grep` take that for no text.
+            self._port = self._reactor.listenUNIX(f"\0{name}", _HandoverFactory(self))
+            # Twisted would log the name with its zero byte, and grep would treat the log as binary.
             self._port._logConnectionLostMsg = lambda: None
             self._name = name
         token = secrets.token_bytes(TOKEN_BYTES)
@@ -62,7 +65,7 @@ class DescriptorLending:
         return self._name, token
 
     def take(self, token: bytes) -> File | None:
-        """The file that is lent under the token, which is used up by this."""
+        """Redeem a token, and return its file or None."""
         found = self._lent.pop(token, None)
         if found is None:
             return None
@@ -72,21 +75,21 @@ class DescriptorLending:
         return file
 
     def borrow(self, where: str, token: bytes) -> RealFile:
-        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as desk:
-            desk.settimeout(BORROW_SECONDS)
-            desk.connect(f"\0{where}")
-            desk.sendall(token)
-            _, fds, _, _ = socket.recv_fds(desk, 1, 1)
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as sock:
+            sock.settimeout(BORROW_SECONDS)
+            sock.connect(f"\0{where}")
+            sock.sendall(token)
+            _, fds, _, _ = socket.recv_fds(sock, 1, 1)
         if not fds:
-            raise OSError("nothing is lent under this token")
+            raise OSError("the file descriptor token is unknown or has expired")
         fd = fds[0]
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             os.close(fd)
-            raise OSError("what was handed over is no file")
+            raise OSError("the received descriptor is not a regular file")
         return RealFile(fd)
 
     async def stop(self) -> None:
-        """Lend nothing more."""
+        """Close all offered files and stop listening."""
         for token in list(self._lent):
             self._expire(token)
         if self._port is not None:
@@ -98,8 +101,8 @@ class DescriptorLending:
             file.close()
 
 
-class _Handing(Protocol):
-    """One borrower at the desk."""
+class _HandoverProtocol(Protocol):
+    """The server side of one connection that collects a file descriptor."""
 
     def __init__(self, lending: DescriptorLending, timer: IDelayedCall) -> None:
         self._lending = lending
@@ -125,7 +128,7 @@ class _Handing(Protocol):
             self._file.close()
 
 
-class _Desk(Factory):
+class _HandoverFactory(Factory):
     noisy = False
 
     def __init__(self, lending: DescriptorLending) -> None:
@@ -133,9 +136,9 @@ class _Desk(Factory):
 
     def buildProtocol(self, addr: object) -> Protocol:
         def too_slow() -> None:
-            transport: Any = handing.transport
+            transport: Any = protocol.transport
             transport.abortConnection()
 
         timer = self._lending._reactor.callLater(BORROW_SECONDS, too_slow)
-        handing = _Handing(self._lending, timer)
-        return handing
+        protocol = _HandoverProtocol(self._lending, timer)
+        return protocol

@@ -1,9 +1,9 @@
-"""Mutual TLS over any transport: nothing of ours meets a peer that has not proved who it is.
+"""Mutual TLS over any transport. The application protocol only ever sees authenticated peers.
 
-A gate stands where the application's protocol will. It sees the handshake through, within a
-deadline, takes the peer's identity from its certificate, and only then has the application's
-protocol built, whose transport it is from then on. :class:`ServerSide` and :class:`ClientSide` are
-ordinary protocol factories; the transport beneath may be TCP or a pair in memory.
+A :class:`TlsConnection` completes the handshake within a deadline and takes the peer's identity
+from its certificate. Only then does it build the application protocol and become its transport.
+:class:`ServerSide` and :class:`ClientSide` are ordinary protocol factories, and the underlying
+transport may be TCP or an in-memory pair.
 """
 
 from __future__ import annotations
@@ -24,77 +24,90 @@ from filegrid.net.pki.certificates import identity_of
 from filegrid.net.pki.credentials import Credentials
 from filegrid.net.transport.records import Slabs
 from filegrid.net.transport.socket_tls import TlsTransport
-from filegrid.storage.descriptors import check_room, most_open
+from filegrid.storage.descriptors import check_reserve, most_open
 
 Build = Callable[[Identity], IProtocol]
-"""Makes the application's protocol for a peer, or raises a GridError to refuse it."""
+"""Builds the application protocol for a peer, or raises a GridError to reject the peer."""
 
 HANDSHAKE_SECONDS = 10.0
-"""A peer that is slower than this holds a descriptor for nothing."""
+"""The handshake timeout, which keeps a slow peer from holding a descriptor."""
 MAX_HANDSHAKES = 256
-"""At once, at one listener; above it strangers could use up all descriptors and memory."""
-MAX_OF_ONE_HOST = MAX_HANDSHAKES // 2
-"""Of these: one host alone keeps nobody else out."""
+"""The most concurrent handshakes per listener, so that strangers cannot exhaust resources."""
+MAX_HANDSHAKES_PER_HOST = MAX_HANDSHAKES // 2
+"""The most concurrent handshakes from one host, so that it cannot lock out others."""
 
-MAX_TOLD = 30
-TOLD_SECONDS = 60.0
-"""So many refusals are logged in so long: a stranger shall not fill the disk with them."""
+MAX_LOGGED = 30
+LOG_INTERVAL_SECONDS = 60.0
+"""At most ``MAX_LOGGED`` rejections are logged per interval, so that they cannot fill the disk."""
 
 _SERVING = (Role.HEAD, Role.CHUNK, Role.HEALTH)
-"""Whose certificates serve: with a user's, one could otherwise pose as a head."""
+"""The roles that may act as servers. Otherwise a user's certificate could impersonate a head."""
 
-_ASK_FOR_RENEWAL = "renew it where the grid's authority is: filegrid ca renew FILE"
+_ASK_FOR_RENEWAL = "renew it on the machine with the certificate authority: filegrid ca renew FILE"
 _EXPIRED = 10
 _VERDICTS = {  # X509_V_ERR_..., see openssl-verification-options(1)
-    7: ("its certificate's signature is false", ""),
-    9: ("its certificate is not valid yet", "compare the machines' clocks"),
-    _EXPIRED: ("its certificate has expired", _ASK_FOR_RENEWAL),
-    18: ("its certificate is of an unknown authority", "is it a node of this grid?"),
-    19: ("its certificate is of an unknown authority", "is it a node of this grid?"),
-    20: ("its certificate is of an unknown authority", "is it a node of this grid?"),
-    21: ("its certificate is of an unknown authority", "is it a node of this grid?"),
+    7: ("the peer's certificate has an invalid signature", ""),
+    9: ("the peer's certificate is not valid yet", "compare the clocks of the two machines"),
+    _EXPIRED: ("the peer's certificate has expired", _ASK_FOR_RENEWAL),
+    18: (
+        "the peer's certificate is from an unknown authority",
+        "check that the peer belongs to this grid",
+    ),
+    19: (
+        "the peer's certificate is from an unknown authority",
+        "check that the peer belongs to this grid",
+    ),
+    20: (
+        "the peer's certificate is from an unknown authority",
+        "check that the peer belongs to this grid",
+    ),
+    21: (
+        "the peer's certificate is from an unknown authority",
+        "check that the peer belongs to this grid",
+    ),
 }
 
 
 def explain(reason: Failure) -> GridError:
-    """What the loss of a connection inside TLS means."""
+    """Convert the reason for a lost TLS connection into a GridError."""
     if reason.check(ConnectionClosed):
-        return Unavailable("it closed the connection during the handshake")
+        return Unavailable("the peer closed the connection during the TLS handshake")
     if not reason.check(SSL.Error):
         return Unavailable(reason.getErrorMessage())
     text = _openssl_text(reason.value)
     if "did not return a certificate" in text:
-        return NotPermitted("it showed no certificate")
+        return NotPermitted("the peer presented no certificate")
     if "certificate verify failed" in text:
         return NotPermitted(
-            "its certificate is not valid", advice="check that it is of this grid and not expired"
+            "the peer's certificate is not valid",
+            advice="check that it belongs to this grid and has not expired",
         )
     if "alert" in text and ("certificate" in text or "unknown ca" in text):
-        said = text.rpartition("alert ")[2]
+        alert = text.rpartition("alert ")[2]
         return NotPermitted(
-            f"it refused our certificate ({said})",
-            advice="is it of this grid, and still valid? See: filegrid ca list",
+            f"the peer rejected our certificate ({alert})",
+            advice="check that it belongs to this grid and is still valid with: filegrid ca list",
         )
-    return Unavailable(f"TLS 1.3 with it failed ({text})")
+    return Unavailable(f"the TLS 1.3 connection failed ({text})")
 
 
 def _openssl_text(error: BaseException | None) -> str:
-    """The last word of OpenSSL's error queue: [(library, function, reason), ...]."""
+    """Return the last reason in OpenSSL's error queue of (library, function, reason) entries."""
     queue = error.args[0] if error is not None and error.args else None
-    return str(queue[-1][-1]) if isinstance(queue, list) and queue else "broken off"
+    return str(queue[-1][-1]) if isinstance(queue, list) and queue else "connection interrupted"
 
 
 class Connections:
-    """Those of one network that are not over yet."""
+    """The open connections of one network."""
 
     def __init__(self) -> None:
-        self._open: set[Gate] = set()
+        self._open: set[TlsConnection] = set()
         self._waiting: list[Deferred[None]] = []
 
-    def made(self, gate: Gate) -> None:
+    def made(self, gate: TlsConnection) -> None:
         self._open.add(gate)
 
-    def lost(self, gate: Gate) -> None:
+    def lost(self, gate: TlsConnection) -> None:
         self._open.discard(gate)
         if not self._open:
             waiting, self._waiting = self._waiting, []
@@ -102,15 +115,15 @@ class Connections:
                 one.callback(None)
 
     def over(self) -> Deferred[None]:
-        """Fires once there is none."""
+        """Return a Deferred that fires once no connection is open."""
         if not self._open:
             return succeed(None)
         self._waiting.append(over := Deferred[None]())
         return over
 
 
-class Gate(TlsTransport):
-    """Sees one handshake through, and then carries the application's bytes."""
+class TlsConnection(TlsTransport):
+    """One TLS connection, which performs the handshake and then carries application data."""
 
     def __init__(self, side: _Side, peer: str) -> None:
         server = peer if side.is_client else ""
@@ -128,7 +141,9 @@ class Gate(TlsTransport):
     def connectionMade(self) -> None:
         self._deadline = self._side.clock.callLater(
             HANDSHAKE_SECONDS,
-            lambda: self.refuse(Unavailable(f"no handshake within {HANDSHAKE_SECONDS:.0f} s")),
+            lambda: self.refuse(
+                Unavailable(f"the TLS handshake did not finish within {HANDSHAKE_SECONDS:.0f} s")
+            ),
         )
         self._side.connections.made(self)
         super().connectionMade()
@@ -140,15 +155,19 @@ class Gate(TlsTransport):
 
     @property
     def resumed(self) -> bool:
-        """Whether the peer may have shown its certificate only on an earlier connection."""
+        """Whether the session may have been resumed, so that the certificate was not checked
+        again.
+        """
         return self._records.resumed
 
     def _explain(self, reason: Failure) -> GridError:
-        """OpenSSL's error queue does not say what is wrong with a certificate."""
+        """Explain a failed handshake, adding the certificate error that the error queue omits."""
         verdict = self._records.verdict
         if not verdict or not reason.check(SSL.Error):
             return explain(reason)
-        what, advice = _VERDICTS.get(verdict, (f"its certificate is bad (X.509 {verdict})", ""))
+        what, advice = _VERDICTS.get(
+            verdict, (f"the peer's certificate is invalid (X.509 error {verdict})", "")
+        )
         return NotPermitted(what, advice=advice)
 
     def shake_hands(self) -> None:
@@ -174,7 +193,7 @@ class Gate(TlsTransport):
         self._side.opened(application)
 
     def refuse(self, error: GridError) -> None:
-        """Drop the peer; a second reason is not reported."""
+        """Abort the connection. Only the first error is reported."""
         if not self._settled:
             self._settle()
             self._side.refused(self, error)
@@ -214,51 +233,54 @@ class _Side(Factory):
         self.build = build
         self.clock = clock
         self.credentials = credentials
-        self.gates: set[Gate] = set()
+        self.gates: set[TlsConnection] = set()
         self.is_client = is_client
         self.slabs = slabs
         self.connections = connections or Connections()
 
-    def behind_gate(self, peer: str) -> Gate:
-        gate = Gate(self, peer)
+    def new_connection(self, peer: str) -> TlsConnection:
+        gate = TlsConnection(self, peer)
         self.gates.add(gate)
         return gate
 
-    def made(self, gate: Gate) -> None:
-        """A connection is there, and nobody has proved anything yet."""
+    def made(self, gate: TlsConnection) -> None:
+        """Handle a new connection whose peer is not yet authenticated."""
 
-    def application(self, gate: Gate) -> IProtocol:
-        """Who speaks with this peer.
+    def application(self, gate: TlsConnection) -> IProtocol:
+        """Build the application protocol for the peer.
 
-        :raises GridError: where nobody does.
+        :raises GridError: if the peer is rejected.
         """
         return self.build(self.admit(gate))
 
-    def admit(self, gate: Gate) -> Identity:
-        """:raises NotPermitted: where the peer is not of this grid."""
+    def admit(self, gate: TlsConnection) -> Identity:
+        """Return the peer's identity.
+
+        :raises NotPermitted: if the peer has no valid certificate from this grid.
+        """
         certificate = gate.getHandle().get_peer_certificate(as_cryptography=True)
         if certificate is None:
-            raise NotPermitted("it showed no certificate")
+            raise NotPermitted("the peer presented no certificate")
         if gate.resumed and self.credentials.has_expired(certificate):
             what, advice = _VERDICTS[_EXPIRED]
             raise NotPermitted(what, advice=advice)
         identity = identity_of(certificate)
         if identity.grid_id != self.credentials.identity.grid_id:
-            raise NotPermitted(f"it is of another grid, {identity.grid_id}")
+            raise NotPermitted(f"the peer belongs to another grid, {identity.grid_id}")
         return identity
 
     def opened(self, application: IProtocol) -> None:
         raise NotImplementedError
 
-    def refused(self, gate: Gate, error: GridError) -> None:
+    def refused(self, gate: TlsConnection, error: GridError) -> None:
         raise NotImplementedError
 
-    def ended(self, gate: Gate, *, well: bool) -> None:
+    def ended(self, gate: TlsConnection, *, well: bool) -> None:
         raise NotImplementedError
 
 
 class ServerSide(_Side):
-    """Accepts peers; logs each that is refused, once."""
+    """The factory for incoming connections. It logs each rejection once."""
 
     _log = Logger()
 
@@ -271,54 +293,61 @@ class ServerSide(_Side):
         connections: Connections | None = None,
     ) -> None:
         super().__init__(credentials, build, clock, slabs, connections, is_client=False)
-        self._told = 0
-        self._told_since = clock.seconds()
+        self._logged = 0
+        self._logged_since = clock.seconds()
 
-    def buildProtocol(self, addr: IAddress | None) -> Gate | None:
+    def buildProtocol(self, addr: IAddress | None) -> TlsConnection | None:
         peer = _text(addr)
         host = peer.rpartition(":")[0]
-        from_there = sum(gate.peer.rpartition(":")[0] == host for gate in self.gates)
-        if len(self.gates) >= MAX_HANDSHAKES or from_there >= MAX_OF_ONE_HOST:
-            self._warn(peer, f"{len(self.gates)} handshakes are pending, {from_there} from there")
+        from_host = sum(gate.peer.rpartition(":")[0] == host for gate in self.gates)
+        if len(self.gates) >= MAX_HANDSHAKES or from_host >= MAX_HANDSHAKES_PER_HOST:
+            self._warn(
+                peer,
+                f"{len(self.gates)} handshakes are pending, {from_host} of them from this host",
+            )
             return None  # the port closes the connection at once
-        return self.behind_gate(peer)
+        return self.new_connection(peer)
 
-    def made(self, gate: Gate) -> None:
+    def made(self, gate: TlsConnection) -> None:
         try:
-            check_room(gate.descriptor, most_open())
+            check_reserve(gate.descriptor, most_open())
         except Busy as error:
             gate.refuse(error)
 
     def opened(self, application: IProtocol) -> None:
         pass
 
-    def refused(self, gate: Gate, error: GridError) -> None:
+    def refused(self, gate: TlsConnection, error: GridError) -> None:
         self._warn(gate.peer, str(error))
 
-    def ended(self, gate: Gate, *, well: bool) -> None:
+    def ended(self, gate: TlsConnection, *, well: bool) -> None:
         pass
 
     def close(self) -> None:
-        """Drop the handshakes that are not done; connections that are up stay up."""
+        """Abort unfinished handshakes. Established connections stay open."""
         for gate in list(self.gates):
             gate.refuse(Unavailable("this node is stopping"))
 
     def _warn(self, address: str, reason: str) -> None:
         now = self.clock.seconds()
-        if now - self._told_since >= TOLD_SECONDS:
-            self._told, self._told_since = 0, now
-        self._told += 1
-        if self._told <= MAX_TOLD:
-            self._log.warn("{address} refused: {reason}", address=address, reason=reason)
-        if self._told == MAX_TOLD:
-            self._log.warn("whoever else is refused is not told of for a while")
+        if now - self._logged_since >= LOG_INTERVAL_SECONDS:
+            self._logged, self._logged_since = 0, now
+        self._logged += 1
+        if self._logged <= MAX_LOGGED:
+            self._log.warn(
+                "rejected a connection from {address}: {reason}", address=address, reason=reason
+            )
+        if self._logged == MAX_LOGGED:
+            self._log.warn(
+                "too many rejected connections; not logging more of them for up to a minute"
+            )
 
 
 class ClientSide(_Side):
-    """For one connection to one peer.
+    """The factory for one outgoing connection.
 
-    :ivar up: fires with the application's protocol once it is connected, or fails with
-        NotPermitted or Unavailable. Cancelling it drops the connection.
+    :ivar up: fires with the application protocol once it is connected, or fails with NotPermitted
+        or Unavailable. Cancelling it aborts the connection.
     """
 
     def __init__(
@@ -334,25 +363,26 @@ class ClientSide(_Side):
         self.up: Deferred[IProtocol] = Deferred(self._cancelled)
         self._peer = peer
 
-    def buildProtocol(self, addr: IAddress | None) -> Gate:
-        return self.behind_gate(self._peer)
+    def buildProtocol(self, addr: IAddress | None) -> TlsConnection:
+        return self.new_connection(self._peer)
 
-    def admit(self, gate: Gate) -> Identity:
+    def admit(self, gate: TlsConnection) -> Identity:
         identity = super().admit(gate)
         if identity.role not in _SERVING:
-            raise NotPermitted(f"it is {identity}, which may not serve")
+            raise NotPermitted(f"the peer is {identity}, whose role may not act as a server")
         return identity
 
     def opened(self, application: IProtocol) -> None:
         self.up.callback(application)
 
-    def refused(self, gate: Gate, error: GridError) -> None:
+    def refused(self, gate: TlsConnection, error: GridError) -> None:
         error.subject = error.subject or self._peer
         if not self.up.called:
             self.up.errback(error)
 
-    def ended(self, gate: Gate, *, well: bool) -> None:
-        # A server that refuses a session drops the connection; it says why to whoever begins anew.
+    def ended(self, gate: TlsConnection, *, well: bool) -> None:
+        # A server that rejects a resumed session just disconnects. A full handshake gets the
+        # reason.
         if well:
             self.credentials.keep_session(gate.peer, gate.getHandle())
         else:
@@ -361,7 +391,7 @@ class ClientSide(_Side):
     def _cancelled(self, up: Deferred[IProtocol]) -> None:
         up.errback(CancelledError())
         for gate in list(self.gates):
-            gate.refuse(Unavailable("given up"))
+            gate.refuse(Unavailable("the connection attempt was cancelled"))
 
 
 def _text(address: IAddress | None) -> str:

@@ -1,8 +1,8 @@
-"""TLS records through the OpenSSL functions beneath pyOpenSSL, in as few copies as possible.
+"""Process TLS records with the OpenSSL functions beneath pyOpenSSL, to minimize copying.
 
-One large read of the socket is decrypted in a tight loop into one buffer, and a large piece is
-encrypted by one call into another. pyOpenSSL's public methods copy every record of 16 KiB twice
-more and make an object of it, which costs as much as the cipher.
+One large socket read is decrypted into one buffer in a tight loop, and a large piece is encrypted
+with one call. pyOpenSSL's public methods make two extra copies and an object for every 16 KiB
+record, which costs as much as the cipher.
 
 This is the only module that uses private names of pyOpenSSL and cryptography. Any of their releases
 may break it, so import it only through :func:`filegrid.net.transport.socket_tls.records_class`.
@@ -26,19 +26,20 @@ _ffi, _lib = SSL._ffi, SSL._lib  # type: ignore[attr-defined]  # what pyOpenSSL 
 _read = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int)(
     int(_ffi.cast("uintptr_t", _ffi.addressof(_openssl.lib, "SSL_read")))
 )
-"""SSL_read, keeping Python's lock: it takes microseconds, and whoever gives the lock away for each
-record of 16 KiB waits for it, where other threads work, longer than for the record."""
+"""SSL_read, called without releasing the GIL. A 16 KiB record takes microseconds, and reacquiring
+the GIL from busy threads would take longer.
+"""
 
 COPIED_BYTES = 8 * 1024
-"""Less than this OpenSSL gets as a copy: to lend it the buffer takes eight calls instead of one."""
+"""Smaller inputs are copied into OpenSSL, because sharing the buffer takes eight calls, not one."""
 
 VIEW_BYTES = SLAB_BYTES // 2
-"""Less than this is copied out, so that what is kept takes at most twice its size."""
+"""Smaller outputs are copied out of the slab, so that retained data pins at most twice its size."""
 
 
 def _no_memory() -> MemoryError:
-    _lib.ERR_clear_error()  # the queue is the whole thread's: the next connection would fail for it
-    return MemoryError("OpenSSL has no memory")
+    _lib.ERR_clear_error()  # the queue is per thread, and would fail the next connection
+    return MemoryError("OpenSSL is out of memory")
 
 
 class NativeRecords(Records):
@@ -49,7 +50,7 @@ class NativeRecords(Records):
         self._ssl = connection._ssl
         self._outgoing = connection._from_ssl
         self._incoming = connection._into_ssl
-        self._fed: Any = None  # what OpenSSL reads now
+        self._fed: Any = None  # the buffer that OpenSSL is reading
 
     @property
     def resumed(self) -> bool:
@@ -91,7 +92,7 @@ class NativeRecords(Records):
                     if filled == SLAB_BYTES:
                         break
             full = count > 0
-            if not full:  # ask why at once: OpenSSL's error queue is the whole thread's
+            if not full:  # check at once, since OpenSSL's error queue is per thread
                 error = self._reason(count)
             if filled >= (VIEW_BYTES if is_kept else COPIED_BYTES):
                 yield memoryview(slab)[:filled].toreadonly()
@@ -122,14 +123,14 @@ class NativeRecords(Records):
     def _read_from(self, incoming: Any) -> None:
         if incoming == _ffi.NULL:
             raise _no_memory()
-        _lib.BIO_set_mem_eof_return(incoming, -1)  # at its end there is more to come
-        _lib.SSL_set_bio(self._ssl, incoming, self._outgoing)  # which frees the one before
+        _lib.BIO_set_mem_eof_return(incoming, -1)  # the end of the buffer means "retry", not EOF
+        _lib.SSL_set_bio(self._ssl, incoming, self._outgoing)  # frees the previous BIO
         self._incoming = incoming
 
     def _reason(self, count: int) -> SSL.Error | None:
-        """Why there is no more plaintext; None where there may be some later."""
+        """Return the error that ended the plaintext, or None if there was no error."""
         if _lib.SSL_get_error(self._ssl, count) == _lib.SSL_ERROR_WANT_READ:
-            return None  # as nearly always: an exception would cost more than the record
+            return None  # the common case; an exception would cost more than the record
         try:
             self.connection._raise_ssl_error(self._ssl, count)
         except SSL.ZeroReturnError:

@@ -31,18 +31,20 @@ from filegrid.runtime import Listener
 from filegrid.storage.descriptors import no_descriptor
 
 BACKLOG = 512
-"""Connections that the kernel holds for us; fewer are lost when all clients of a grid return."""
+"""The listen backlog. With a smaller one, connections are lost when all clients reconnect at
+once.
+"""
 
 
 class TlsNetwork:
-    """:class:`filegrid.runtime.Network` over TCP.
+    """The real :class:`filegrid.runtime.Network`, over TCP.
 
     :param reactor: makes the TCP connections.
-    :param clock: the runtime's: handshakes and connection attempts are timed by it.
+    :param clock: the runtime's clock, which times handshakes and connection attempts.
     """
 
     def __init__(self, reactor: object, credentials: Credentials, clock: IReactorTime) -> None:
-        # IReactorTCP and more, which endpoints ask for in pieces and mypy cannot join.
+        # Endpoints need IReactorTCP and other interfaces, which mypy cannot combine.
         self._reactor: Any = reactor
         self._credentials = credentials
         self._clock = clock
@@ -66,7 +68,7 @@ class TlsNetwork:
         self, address: Address, build: Build, *, timeout_seconds: float
     ) -> Deferred[IProtocol]:
         def too_late(result: object, timeout: float) -> IProtocol:
-            raise Unavailable(f"no answer within {timeout:g} s", str(address))
+            raise Unavailable(f"the connection timed out after {timeout:g} s", str(address))
 
         attempt = Deferred.fromCoroutine(self._connect(address, build, timeout_seconds))
         return attempt.addTimeout(timeout_seconds, self._clock, onTimeoutCancel=too_late)
@@ -93,7 +95,7 @@ class TlsNetwork:
 
 
 class _Port:
-    """A listening port and the handshakes that go on behind it."""
+    """A listening port and its pending handshakes."""
 
     def __init__(self, port: IListeningPort, side: ServerSide) -> None:
         self._port = port
@@ -110,19 +112,23 @@ def cannot_listen(address: Address, error: CannotListenError) -> Unavailable:
     cause = error.socketError
     code = getattr(cause, "errno", None)
     if code == errno.EADDRINUSE:
-        advice = "stop what listens on it, or configure another"
-        return Unavailable(f"port {address.port} is taken", str(address), advice=advice)
+        advice = "stop the program that uses it, or configure another port"
+        return Unavailable(f"port {address.port} is already in use", str(address), advice=advice)
     if code == errno.EACCES:
-        advice = "take one above 1023"
-        return Unavailable(f"port {address.port} needs root", str(address), advice=advice)
+        advice = "use a port above 1023"
+        return Unavailable(
+            f"listening on port {address.port} requires root", str(address), advice=advice
+        )
     return Unavailable(f"cannot listen: {getattr(cause, 'strerror', cause)}", str(address))
 
 
 def _cannot_connect(address: Address, error: Exception) -> Unavailable:
     if getattr(error, "osError", None) in (errno.EMFILE, errno.ENFILE):
-        return no_descriptor("this process")  # which says nothing of whoever is there
+        return no_descriptor("this process")  # not the peer's fault
     if isinstance(error, ConnectionRefusedError):
-        return Unavailable("nobody listens there", str(address), advice="is the node running?")
+        return Unavailable(
+            "connection refused", str(address), advice="check that the node is running"
+        )
     if isinstance(error, DNSLookupError):
-        return Unavailable("no such host name", str(address))
-    return Unavailable(f"cannot be reached: {str(error).rstrip('.')}", str(address))
+        return Unavailable("cannot resolve the host name", str(address))
+    return Unavailable(f"cannot connect: {str(error).rstrip('.')}", str(address))

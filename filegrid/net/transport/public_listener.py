@@ -1,7 +1,7 @@
-"""A door for programs that know nothing of FileGrid: TLS 1.2 or 1.3, and no certificate needed.
+"""A TLS listener for third-party clients: TLS 1.2 or 1.3, with optional client certificates.
 
-The server shows one of the grid's authority that names its hosts. A client may show one of that
-authority too; any other one, or an expired one, is refused as everywhere.
+The server presents a certificate from the grid's authority that names its hosts. A client may
+present one from the same authority. Any other certificate, or an expired one, is rejected.
 """
 
 from __future__ import annotations
@@ -22,20 +22,21 @@ from twisted.internet.tcp import Port
 from filegrid.model import Address, Identity
 from filegrid.net.pki.certificates import Key
 from filegrid.net.pki.credentials import Credentials
-from filegrid.net.transport.handshake import Gate, ServerSide
+from filegrid.net.transport.handshake import ServerSide, TlsConnection
 from filegrid.net.transport.network import BACKLOG, cannot_listen
 from filegrid.net.transport.records import Slabs
 
 CIPHERS = b"ECDHE+AESGCM:ECDHE+CHACHA20"
-"""Of TLS 1.2: those whose sessions stay secret when the key is lost later."""
+"""The TLS 1.2 cipher suites, all of which have forward secrecy."""
 
 Build = Callable[[str, Identity | None], IProtocol]
-"""Makes the protocol that speaks with a client, of its HOST:PORT and of whom its certificate names;
-None where it showed none."""
+"""Builds the protocol for a client from its HOST:PORT and its identity, which is None if it
+presented no certificate.
+"""
 
 
 class PublicCredentials(Credentials):
-    """:class:`Credentials` by which everybody may call."""
+    """:class:`Credentials` that also accept TLS 1.2 and clients without a certificate."""
 
     def _context(
         self,
@@ -47,14 +48,14 @@ class PublicCredentials(Credentials):
         context = super()._context(certificate, key, authority, delegates)
         context.set_min_proto_version(SSL.TLS1_2_VERSION)
         context.set_cipher_list(CIPHERS)
-        context.set_options(SSL.OP_CIPHER_SERVER_PREFERENCE)  # they ask for 256 bits
+        context.set_options(SSL.OP_CIPHER_SERVER_PREFERENCE)  # clients prefer 256-bit keys
         context.set_verify(SSL.VERIFY_PEER)
-        context.add_client_ca(X509.from_cryptography(authority))  # browsers offer no other ones
+        context.add_client_ca(X509.from_cryptography(authority))  # so browsers offer only these
         return context
 
 
 class PublicSide(ServerSide):
-    """Accepts clients with and without a certificate."""
+    """The factory for incoming connections with optional client certificates."""
 
     def __init__(
         self, credentials: PublicCredentials, build: Build, clock: IReactorTime, slabs: Slabs
@@ -62,14 +63,15 @@ class PublicSide(ServerSide):
         super().__init__(credentials, partial(build, ""), clock, slabs)
         self._build = build
 
-    def application(self, gate: Gate) -> IProtocol:
+    def application(self, gate: TlsConnection) -> IProtocol:
         has_one = gate.getHandle().get_peer_certificate(as_cryptography=True) is not None
         return self._build(gate.peer, self.admit(gate) if has_one else None)
 
 
 class SharedPort(Port):
-    """One that other processes of the same user may listen on as well: the kernel gives each
-    connection to one of them."""
+    """A port that processes of the same user share (SO_REUSEPORT), each getting some
+    connections.
+    """
 
     def createInternetSocket(self) -> socket.socket:
         made: socket.socket = super().createInternetSocket()  # type: ignore[no-untyped-call]
@@ -78,10 +80,10 @@ class SharedPort(Port):
 
 
 class PublicListener:
-    """Listens at `address`.
+    """A TLS listener at `address`.
 
-    :param shared: with other processes that say the same.
-    :raises Unavailable: where the port cannot be taken.
+    :param shared: whether to share the port with other processes that also set this.
+    :raises Unavailable: if the port cannot be bound.
     """
 
     def __init__(self, reactor: Any, address: Address, side: PublicSide, *, shared: bool) -> None:
@@ -94,6 +96,6 @@ class PublicListener:
             raise cannot_listen(address, error) from None
 
     def close(self) -> Deferred[None]:
-        """Accept nobody more; connections that are up stay up."""
+        """Stop accepting connections. Established connections stay open."""
         self._side.close()
         return maybeDeferred(self._port.stopListening).addCallback(lambda _: None)

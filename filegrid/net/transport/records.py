@@ -1,7 +1,7 @@
-"""TLS records in memory: ciphertext in, plaintext out, and back, a batch at a time.
+"""Encrypt and decrypt TLS records in memory, in batches.
 
 :class:`Records` uses only the public API of pyOpenSSL. It is the fallback for its faster subclass
-in :mod:`filegrid.net.transport.native_records`.
+    in :mod:`filegrid.net.transport.native_records`.
 """
 
 from __future__ import annotations
@@ -14,38 +14,39 @@ from OpenSSL import SSL
 from filegrid.runtime import Bytes
 
 BATCH_BYTES = 512 * 1024
-"""Read from a socket at once, and decrypted at once: less, and what Python does for each batch
-costs more than the bytes; more, and they fall out of the processor's cache. 128 and 256 KiB, which
-fit in the second-level cache, were no quicker."""
+"""The amount read from a socket and decrypted at once. With less, Python's overhead per batch
+dominates; with more, the data leaves the CPU cache. 128 and 256 KiB, which fit in the L2 cache,
+were no faster.
+"""
 
 SLAB_BYTES = BATCH_BYTES + 32 * 1024
-"""Holds a batch with what TLS adds to it, or takes from it."""
+"""The size of a buffer: one batch plus TLS overhead."""
 
 SEND_BYTES = 256 * 1024
-"""Encrypted at once; more only waits for the socket."""
+"""The amount encrypted at once. More would only wait for the socket."""
 
 _RECORD_BYTES = 16 * 1024
-"""The most plaintext that a TLS record holds."""
+"""The maximum plaintext size of a TLS record."""
 
 MAX_SPARE_SLABS = 32
-"""Kept to be used again; what is taken above that number is made and dropped."""
+"""The number of buffers kept for reuse. Further buffers are allocated and then dropped."""
 
 
 class Slabs:
-    """Buffers that are used again once nobody holds a view of them.
+    """A pool of buffers, each of which is reused once no view of it remains.
 
-    A bytearray refuses to change its length while a view of it is alive, and that tells.
+    Live views are detected by resizing the bytearray, which fails while one exists.
     """
 
     def __init__(self) -> None:
         self._slabs: deque[bytearray] = deque()
-        self.raw = bytearray(BATCH_BYTES)  # what one read of a socket fills, and is used up at once
+        self.raw = bytearray(BATCH_BYTES)  # filled by each socket read, and consumed at once
 
     def take(self) -> bytearray:
-        """A slab of which nobody has a view; whoever takes no view leaves it to the next."""
+        """Return an unused buffer. It stays reserved only while the caller holds a view of it."""
         slabs = self._slabs
         if slabs and _is_free(slabs[-1]):
-            return slabs[-1]  # used last, and still in the processor's cache
+            return slabs[-1]  # most recently used, so still in the CPU cache
         if slabs and _is_free(slabs[0]):
             slabs.rotate(-1)
             return slabs[-1]
@@ -65,10 +66,10 @@ def _is_free(slab: bytearray) -> bool:
 
 
 class Records:
-    """OpenSSL's part of one connection.
+    """The TLS record layer of one connection.
 
-    :param connection: made without a socket, its side set.
-    :ivar ended: whether the peer has said that nothing more comes (close_notify).
+    :param connection: a connection without a socket, already set to client or server mode.
+    :ivar ended: whether the peer has sent close_notify.
     """
 
     def __init__(self, connection: SSL.Connection, slabs: Slabs) -> None:
@@ -96,7 +97,7 @@ class Records:
         try:
             self.connection.bio_write(ciphertext)
         except SSL.Error as error:
-            raise MemoryError("OpenSSL has no memory") from error
+            raise MemoryError("OpenSSL is out of memory") from error
 
     def fed(self) -> None:
         """Release the buffer that was passed to :meth:`feed`."""
@@ -124,7 +125,9 @@ class Records:
             raise error
 
     def encrypt(self, plaintext: memoryview) -> None:
-        """Add to the outgoing ciphertext; after the handshake, and not empty."""
+        """Encrypt non-empty `plaintext` into the outgoing ciphertext. The handshake must be
+        done.
+        """
         self.connection.sendall(plaintext)
 
     @property

@@ -1,8 +1,8 @@
-"""A connected socket, read and written in large pieces.
+"""Read and write a connected socket in large pieces, without copying.
 
-Twisted makes and closes the connection; in between, its transport would allocate what it reads and
-join what it sends. A :class:`Descriptor` reads into one buffer of the process, and sends what it
-is given from where it lies.
+Twisted opens and closes the connection, but its transport would allocate a buffer for each read and
+join the pieces of each write. A :class:`Descriptor` reads into one shared buffer, and sends
+directly from the caller's buffers.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from zope.interface import implementer
 from filegrid.runtime import Bytes
 
 MAX_UNSENT_BYTES = 4 * 1024 * 1024
-"""A protocol that heeds its producer's pause never has so much waiting; above it, it is dropped."""
+"""The connection is aborted if more than this is unsent, which means that a pause was ignored."""
 
 
 @implementer(IReadDescriptor, IWriteDescriptor)
 class Descriptor:
-    """Has the place of a Twisted TCP transport until the connection ends.
+    """A replacement for a Twisted TCP transport, in use until the connection ends.
 
-    What it hands to the protocol's ``dataReceived`` is overwritten by the next read; what is
-    given to :meth:`write` must not change until the producer is resumed.
+    The buffer passed to the protocol's ``dataReceived`` is overwritten by the next read. Data
+    passed to :meth:`write` must not change until the producer is resumed.
 
-    :param tcp: connected; its protocol is told of the end by it, as ever.
-    :param raw: what one read fills; all descriptors of a reactor may share it.
+    :param tcp: a connected transport, which still notifies its protocol when the connection ends.
+    :param raw: the read buffer, which all descriptors of a reactor may share.
     """
 
     def __init__(self, tcp: Connection, protocol: Protocol, raw: bytearray) -> None:
@@ -56,10 +56,10 @@ class Descriptor:
         tcp.stopReading()
         self._reactor.addReader(self)
 
-    # What the protocol calls.
+    # Called by the protocol.
 
     def write(self, data: Bytes) -> None:
-        """Send now what the socket takes, and the rest when it takes more."""
+        """Send as much as the socket accepts now, and queue the rest."""
         if self._closing or self._lost or not data:
             return
         view = memoryview(data)
@@ -77,9 +77,9 @@ class Descriptor:
             self._producer.pauseProducing()
 
     def untaken_bytes(self) -> int:
-        """Written, and not yet taken by the peer: those here, and those that the system holds."""
+        """Return the bytes that the peer has not acknowledged, both here and in the kernel."""
         held = array("i", [0])
-        with suppress(OSError, ValueError):  # it was closed, or the system does not say
+        with suppress(OSError, ValueError):  # the socket is closed, or the ioctl is unsupported
             ioctl(self._socket, TIOCOUTQ, held)
         return self._unsent_bytes + held[0]
 
@@ -101,16 +101,16 @@ class Descriptor:
             self._reactor.addReader(self)
 
     def loseConnection(self) -> None:
-        """End it once all is sent."""
+        """Close the connection once all data is sent."""
         if not self._lost:
             self._closing = True
             self._reactor.removeReader(self)
             self._reactor.addWriter(self)
 
     def abortConnection(self) -> None:
-        """End it now; the protocol hears of it in a later turn of the reactor."""
+        """Abort the connection. The protocol is notified in a later reactor iteration."""
         if not self._lost:
-            self._leave()
+            self._detach()
             self._reactor.callLater(0, self._tcp.connectionLost, Failure(ConnectionAborted()))
 
     def getPeer(self) -> Any:
@@ -119,7 +119,7 @@ class Descriptor:
     def getHost(self) -> Any:
         return self._tcp.getHost()
 
-    # What the reactor calls.
+    # Called by the reactor.
 
     def fileno(self) -> int:
         return -1 if self._lost else self._socket.fileno()
@@ -136,7 +136,7 @@ class Descriptor:
             return CONNECTION_LOST
         if not count:
             return CONNECTION_DONE
-        # A view of a reused buffer: TLS takes its bytes before it returns.
+        # The buffer is reused, but TLS consumes the data before it returns.
         self._protocol.dataReceived(self._raw[:count])  # type: ignore[arg-type]
         return None
 
@@ -162,9 +162,9 @@ class Descriptor:
         return None
 
     def connectionLost(self, reason: Failure) -> None:
-        """The reactor is done with it: so is Twisted's transport, which closes the socket."""
+        """Pass the loss on to Twisted's transport, which closes the socket."""
         if not self._lost:
-            self._leave()
+            self._detach()
             self._tcp.connectionLost(reason)
 
     def _send(self, view: memoryview) -> int:
@@ -173,12 +173,12 @@ class Descriptor:
         except (BlockingIOError, InterruptedError):
             return 0
         except OSError:
-            self._broken = True  # told by the next doWrite, never from within a write
+            self._broken = True  # reported by the next doWrite, never from within write
             return 0
 
-    def _leave(self) -> None:
+    def _detach(self) -> None:
         self._reactor.removeReader(self)
         self._reactor.removeWriter(self)
-        self._lost = True  # only now: the reactor knows us by our fileno
+        self._lost = True  # only now, because the reactor looks us up by fileno
         self._unsent.clear()
         self._producer = None

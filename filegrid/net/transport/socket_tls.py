@@ -1,9 +1,9 @@
-"""TLS as a transport: large pieces in one call each, no copies, bounded buffers.
+"""A TLS transport that handles large pieces in single calls, with no copies and bounded buffers.
 
-:class:`TlsTransport` stands between a byte transport, of which it is the protocol, and the
-application's protocol, whose transport it is. OpenSSL's records are made and read in memory
-(:mod:`filegrid.net.transport.records`), and pass to and from the socket in batches
-(:mod:`filegrid.net.transport.socket_io`); the byte transport may as well be a pair in memory.
+:class:`TlsTransport` is the protocol of an underlying byte transport, and the transport of the
+    application protocol. TLS records are processed in memory
+    (:mod:`filegrid.net.transport.records`) and pass through the socket in batches
+    (:mod:`filegrid.net.transport.socket_io`). The byte transport may also be an in-memory pair.
 """
 
 from __future__ import annotations
@@ -37,31 +37,34 @@ from filegrid.net.transport.socket_io import Descriptor
 from filegrid.runtime import Bytes
 
 FULL_BYTES = 256 * 1024
-"""Written and not yet encrypted, from which on the application's producer is paused."""
+"""The high-water mark: the producer is paused when this much plaintext is queued."""
 
 LOW_BYTES = 128 * 1024
-"""It is resumed below this: while that much goes out, it can fetch more."""
+"""The low-water mark: the producer resumes below this, so it can fetch more while the rest is
+sent.
+"""
 
 CLOSE_SECONDS = 5.0
-"""A connection that is being closed, and moves nothing for so long, is dropped."""
+"""A closing connection is aborted if it makes no progress for this long."""
 
 
 MAX_RESEND_SECONDS = 1.0
-"""TCP sends again what was lost on a way that is cut, but waits twice as long each time: when the
-way is back after eight seconds, five more pass. Linux takes no less than this, from 6.15 on."""
+"""The cap on TCP's retransmission timeout. With the usual exponential backoff, an outage of eight
+seconds costs five more after it ends. Linux supports the cap from 6.15, and this is its minimum.
+"""
 
-_TCP_RTO_MAX_MS = 44  # linux/tcp.h; Python has no name for it
+_TCP_RTO_MAX_MS = 44  # from linux/tcp.h; Python has no constant for it
 
 
 _MAX_SENT_BYTES = SEND_BYTES + 8 * 1024
-"""A rest as short as a frame's header goes out with what is before it."""
+"""A short remainder, such as a frame header, is encrypted together with the preceding data."""
 
 _log = Logger()
 
 
 @cache
 def records_class() -> type[Records]:
-    """The fastest implementation of TLS records that works with the installed libraries."""
+    """Return the fastest implementation of TLS records that works with the installed libraries."""
     try:
         from filegrid.net.transport.native_records import NativeRecords, self_test
 
@@ -76,14 +79,14 @@ def records_class() -> type[Records]:
     return NativeRecords
 
 
-def _send_again_soon(handle: socket.socket) -> None:
-    with suppress(OSError):  # an earlier kernel, or another system
+def _cap_retransmission_timeout(handle: socket.socket) -> None:
+    with suppress(OSError):  # an older kernel, or not Linux
         handle.setsockopt(socket.IPPROTO_TCP, _TCP_RTO_MAX_MS, int(1000 * MAX_RESEND_SECONDS))
 
 
 @implementer(IPushProducer)
 class _Outflow:
-    """What the byte transport below holds and releases."""
+    """The producer through which the byte transport pauses and resumes TLS output."""
 
     def __init__(self, tls: TlsTransport) -> None:
         self._tls = tls
@@ -96,20 +99,20 @@ class _Outflow:
         self._tls.send()
 
     def stopProducing(self) -> None:
-        """The connection is gone; connectionLost says so."""
+        """Do nothing, because connectionLost reports the loss."""
 
 
 @implementer(ITransport, IConsumer, IPushProducer)
 class TlsTransport(Protocol):
-    """One end of a connection. Subclasses see the handshake through.
+    """One end of a TLS connection. Subclasses implement the handshake.
 
-    What the application gets in ``dataReceived`` is bytes or a read-only memoryview, its to keep;
-    one whose ``keeps_received`` is false is spared the copy that makes short pieces cheap to keep.
-    What it writes must not change until its producer is resumed, or the connection ends. Where it
-    is an IHalfCloseableProtocol it may write after the peer's last word, and has to end by itself.
+    The application's ``dataReceived`` gets bytes or a read-only memoryview, which it may keep. If
+    its ``keeps_received`` is false, short pieces are not copied out of their buffer. Written data
+    must not change until the producer is resumed or the connection ends. An IHalfCloseableProtocol
+    may keep writing after the peer's close_notify, and must close the connection itself.
 
-    :ivar blocked: whether the byte transport takes no more for now.
-    :ivar received_bytes: all that came: a record may take seconds to be whole.
+    :ivar blocked: whether the byte transport has paused output.
+    :ivar received_bytes: all ciphertext received, since a record may take seconds to complete.
     """
 
     def __init__(self, connection: SSL.Connection, slabs: Slabs, clock: IReactorTime) -> None:
@@ -129,41 +132,41 @@ class TlsTransport(Protocol):
         self._producer: IPushProducer | None = None
         self._producer_paused = False
         self._closing = False
-        self._said_end = False
+        self._sent_close_notify = False
         self._error: Failure | None = None
         self._watch: IDelayedCall | None = None
 
-    # What subclasses do.
+    # Hooks for subclasses.
 
     def shake_hands(self) -> None:
-        """Called at the start, and whenever something came before the handshake is done."""
+        """Advance the handshake. This is called at the start, and on all input until it is done."""
         raise NotImplementedError
 
     def lost(self, reason: Failure) -> Failure:
-        """The connection is gone, before or after the handshake; what the application is told."""
+        """Handle the loss of the connection, and return the reason to give the application."""
         raise NotImplementedError
 
     def serve(self, application: IProtocol) -> None:
-        """The handshake is done: from now on this is the transport of `application`."""
+        """Become the transport of `application`, once the handshake is done."""
         self._application = application
         self._is_kept = getattr(application, "keeps_received", True)
         self._log_prefix = getattr(application, "logPrefix", self.logPrefix)()
         application.makeConnection(self)
 
-    # What the byte transport calls.
+    # Called by the byte transport.
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
         if isinstance(transport, Connection):
             transport.setTcpNoDelay(True)
-            _send_again_soon(transport.getHandle())
+            _cap_retransmission_timeout(transport.getHandle())
             transport = Descriptor(transport, self, self._slabs.raw)
         self._below = transport
         self._below.registerProducer(_Outflow(self), True)
         self.shake_hands()
 
     def logPrefix(self) -> str:
-        """Whose doing something is, in Twisted's log; the reactor asks at every event."""
+        """Return the cached prefix for Twisted's log. The reactor calls this for every event."""
         return self._log_prefix
 
     def dataReceived(self, data: Bytes) -> None:
@@ -188,8 +191,8 @@ class TlsTransport(Protocol):
         if self._error is not None:
             reason = self._error
         elif reason.check(ConnectionDone) and self._application and not self._records.ended:
-            # Without the peer's last word nobody knows whether this was all it had to say.
-            reason = Failure(ConnectionLost("it ended in the middle"))
+            # Without close_notify, the data may have been truncated.
+            reason = Failure(ConnectionLost("the peer disconnected without closing TLS cleanly"))
         reason = self.lost(reason)
         application, self._application = self._application, None
         producer, self._producer = self._producer, None
@@ -198,11 +201,11 @@ class TlsTransport(Protocol):
         if application is not None:
             application.connectionLost(reason)
 
-    # What the application calls.
+    # Called by the application.
 
     @property
     def descriptor(self) -> int:
-        """0 where the byte transport has none, or is gone."""
+        """The file descriptor, or 0 if the byte transport has none or is closed."""
         return max(0, self._below.fileno()) if hasattr(self._below, "fileno") else 0
 
     @property
@@ -211,7 +214,7 @@ class TlsTransport(Protocol):
 
     @property
     def untaken_bytes(self) -> int:
-        """With a slow peer most are below for long."""
+        """The bytes that the peer has not acknowledged, including those queued below this layer."""
         below = self._below.untaken_bytes() if isinstance(self._below, Descriptor) else 0
         return self._waiting_bytes + below
 
@@ -219,7 +222,7 @@ class TlsTransport(Protocol):
         self.writeSequence((data,))
 
     def writeSequence(self, data: Iterable[Bytes]) -> None:
-        """Send these, one after the other; small ones together, where they come together."""
+        """Send the pieces in order, batching small ones."""
         if self._closing or self._below is None:
             return
         for piece in data:
@@ -237,7 +240,7 @@ class TlsTransport(Protocol):
             return
         self._producer = producer
         self._producer_paused = False
-        self._tell_producer()
+        self._update_producer()
 
     def unregisterProducer(self) -> None:
         self._producer = None
@@ -255,14 +258,14 @@ class TlsTransport(Protocol):
         self.loseConnection()
 
     def loseConnection(self) -> None:
-        """Send what waits, say that it was all, and end when the peer has said so too.
+        """Send queued data and close_notify, then close when the peer's close_notify arrives.
 
-        What still comes from the peer is dropped.
+        Any further data from the peer is discarded.
         """
         if self._closing or self._below is None:
             return
         self._closing = True
-        self._below.resumeProducing()  # the peer's last word is to be heard
+        self._below.resumeProducing()  # to receive the peer's close_notify
         self._start_watch()
         self._finish()
 
@@ -281,25 +284,25 @@ class TlsTransport(Protocol):
     def getHost(self) -> Any:
         return self._below.getHost()
 
-    # Out.
+    # Output.
 
     def send(self) -> None:
-        """Encrypt and send what waits, as far as the byte transport takes it."""
+        """Encrypt and send queued data until the byte transport pauses."""
         if self._sending:
-            return  # called by what was resumed below: the loop there goes on
+            return  # a reentrant call; the outer loop continues
         self._sending = True
         try:
             while self._waiting and not self.blocked:
                 self._encrypt()
                 self.flush()
-                self._tell_producer()
+                self._update_producer()
         finally:
             self._sending = False
-        self._tell_producer()
+        self._update_producer()
         self._finish()
 
     def flush(self) -> None:
-        """Send what OpenSSL has for the peer."""
+        """Send the ciphertext that OpenSSL has produced."""
         while self._below is not None:
             ciphertext = self._records.take_outgoing()
             if ciphertext:
@@ -308,19 +311,19 @@ class TlsTransport(Protocol):
                 return
 
     def _encrypt(self) -> None:
-        room = SEND_BYTES if self._waiting_bytes > _MAX_SENT_BYTES else self._waiting_bytes
-        while self._waiting and room:
+        budget = SEND_BYTES if self._waiting_bytes > _MAX_SENT_BYTES else self._waiting_bytes
+        while self._waiting and budget:
             view = self._waiting[0]
-            self._records.encrypt(view[:room])
-            if len(view) > room:
-                self._waiting[0] = view[room:]
+            self._records.encrypt(view[:budget])
+            if len(view) > budget:
+                self._waiting[0] = view[budget:]
             else:
                 self._waiting.popleft()
-            taken = min(room, len(view))
+            taken = min(budget, len(view))
             self._waiting_bytes -= taken
-            room -= taken
+            budget -= taken
 
-    def _tell_producer(self) -> None:
+    def _update_producer(self) -> None:
         if self._producer is None:
             return
         if not self._producer_paused and self._waiting_bytes >= FULL_BYTES:
@@ -330,19 +333,19 @@ class TlsTransport(Protocol):
             self._producer_paused = False
             self._producer.resumeProducing()
 
-    # In.
+    # Input.
 
     def _decrypt(self) -> None:
         had_ended = self._records.ended
         try:
             for plaintext in self._records.decrypt(is_kept=self._is_kept):
                 if self._application is not None and not self._closing:
-                    # Any buffer will do for our links, which keep views of it.
+                    # Links accept any buffer, and keep views of it.
                     self._application.dataReceived(plaintext)  # type: ignore[arg-type]
         except SSL.Error:
             self.fail(Failure())
             return
-        if self._records.has_outgoing:  # an answer to the renewal of keys
+        if self._records.has_outgoing:  # a response to a key update
             self.flush()
         if not self._records.ended:
             return
@@ -353,10 +356,10 @@ class TlsTransport(Protocol):
         self.loseConnection()
         self._finish()
 
-    # The end.
+    # Shutdown.
 
     def fail(self, reason: Failure) -> None:
-        """TLS is broken: tell the peer what OpenSSL has to say of it, and end."""
+        """Handle a TLS error: send OpenSSL's alert to the peer and close the connection."""
         if self._error is None and self._below is not None:
             self._error = reason
             self._closing = True
@@ -367,13 +370,13 @@ class TlsTransport(Protocol):
             self._below.loseConnection()
 
     def _finish(self) -> None:
-        """What is left to do of a close."""
+        """Perform the remaining steps of a clean close."""
         if not self._closing or self._waiting or self._below is None or self._error is not None:
             return
         if self._producer is not None and not self._records.ended:
-            return  # it may have more to say
-        if not self._said_end:
-            self._said_end = True
+            return  # the producer may write more
+        if not self._sent_close_notify:
+            self._sent_close_notify = True
             try:
                 self._connection.shutdown()
             except SSL.Error:

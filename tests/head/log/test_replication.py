@@ -23,7 +23,7 @@ from filegrid.head.log.replication import LogReplicator, quorum_index
 from filegrid.head.log.rollback import RollbackDetector
 from filegrid.head.state.namespace import Namespace
 from filegrid.net.rpc.link import Link
-from filegrid.protocol.connection import Written
+from filegrid.protocol.connection import SerializedRequest
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.replication_pb2 import Appended, AppendEntries
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -88,7 +88,12 @@ class Wire:
         self._follower = follower
 
     async def call(
-        self, written: Written, answer: type[Appended], *, timeout_seconds: float, at_once: bool
+        self,
+        written: SerializedRequest,
+        answer: type[Appended],
+        *,
+        timeout_seconds: float,
+        at_once: bool,
     ) -> Appended:
         request = AppendEntries.FromString(written.data)
         self.sent.append(request)

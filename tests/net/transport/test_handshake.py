@@ -28,13 +28,13 @@ from filegrid.net.pki.authority import Authority
 from filegrid.net.pki.credentials import Credentials
 from filegrid.net.transport.handshake import (
     HANDSHAKE_SECONDS,
+    LOG_INTERVAL_SECONDS,
     MAX_HANDSHAKES,
-    MAX_OF_ONE_HOST,
-    MAX_TOLD,
-    TOLD_SECONDS,
+    MAX_HANDSHAKES_PER_HOST,
+    MAX_LOGGED,
     ClientSide,
-    Gate,
     ServerSide,
+    TlsConnection,
 )
 from filegrid.net.transport.records import Slabs
 from filegrid.net.transport.socket_tls import FULL_BYTES
@@ -53,8 +53,8 @@ class Application(Protocol):
         self.lost: Failure | None = None
 
     @property
-    def tls(self) -> Gate:
-        assert isinstance(self.transport, Gate)
+    def tls(self) -> TlsConnection:
+        assert isinstance(self.transport, TlsConnection)
         return self.transport
 
     def dataReceived(self, data: bytes) -> None:
@@ -104,7 +104,7 @@ class Case(SynchronousTestCase):
     def serve(self, name: str | Credentials) -> ServerSide:
         return ServerSide(_papers_of(name), self.build, self.clock, Slabs())
 
-    def accept(self) -> Gate:
+    def accept(self) -> TlsConnection:
         protocol = self.server.buildProtocol(PEER)
         assert protocol is not None
         return protocol
@@ -410,11 +410,11 @@ class RefusedClientTests(Case):
     def test_too_many(self) -> None:
         """Above the limit of pending handshakes a peer is not let in, until one has gone; one host
         cannot keep others out."""
-        waiting = [join(Protocol(), self.accept()) for _ in range(MAX_OF_ONE_HOST)]
+        waiting = [join(Protocol(), self.accept()) for _ in range(MAX_HANDSHAKES_PER_HOST)]
         with capturedLogs() as events:
             self.assertIsNone(self.server.buildProtocol(PEER))
         self.assert_refused(reasons(events), "handshakes are pending")
-        for number in range(MAX_HANDSHAKES - MAX_OF_ONE_HOST):
+        for number in range(MAX_HANDSHAKES - MAX_HANDSHAKES_PER_HOST):
             other = IPv4Address("TCP", f"10.0.1.{number}", 40000)
             self.assertIsNotNone(self.server.buildProtocol(other))
         self.assertIsNone(self.server.buildProtocol(IPv4Address("TCP", "10.0.2.1", 40000)))
@@ -426,12 +426,12 @@ class RefusedClientTests(Case):
         """Strangers cannot fill the log; after a while it tells of them again."""
         for _ in range(2):
             with capturedLogs() as events:
-                for _ in range(3 * MAX_TOLD):
+                for _ in range(3 * MAX_LOGGED):
                     near, far = join(Protocol(), self.accept())
                     near.loseConnection()
                     pump(near, far)
-            self.assertEqual(len(events), MAX_TOLD + 1)
-            self.clock.advance(TOLD_SECONDS)
+            self.assertEqual(len(events), MAX_LOGGED + 1)
+            self.clock.advance(LOG_INTERVAL_SECONDS)
 
     def test_close(self) -> None:
         """Closing drops the handshakes that go on, and leaves alone what is up."""

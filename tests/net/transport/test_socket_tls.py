@@ -26,7 +26,12 @@ from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Identity
 from filegrid.net.pki.credentials import VERIFY_BOTH
 from filegrid.net.transport import native_records
-from filegrid.net.transport.handshake import HANDSHAKE_SECONDS, ClientSide, Gate, ServerSide
+from filegrid.net.transport.handshake import (
+    HANDSHAKE_SECONDS,
+    ClientSide,
+    ServerSide,
+    TlsConnection,
+)
 from filegrid.net.transport.native_records import VIEW_BYTES
 from filegrid.net.transport.records import SLAB_BYTES, Slabs
 from filegrid.net.transport.socket_io import MAX_UNSENT_BYTES, Descriptor
@@ -52,8 +57,8 @@ class Application(Protocol):
         self.stopped = False
 
     @property
-    def tls(self) -> Gate:
-        assert isinstance(self.transport, Gate)
+    def tls(self) -> TlsConnection:
+        assert isinstance(self.transport, TlsConnection)
         return self.transport
 
     @property

@@ -14,7 +14,7 @@ from twisted.internet.test.test_tcp import AbortConnectionMixin
 from twisted.python.failure import Failure
 
 from filegrid.model import Address
-from filegrid.net.transport.handshake import Gate
+from filegrid.net.transport.handshake import TlsConnection
 from filegrid.net.transport.network import TlsNetwork
 from tests.net.pki_fixtures import credentials
 
@@ -30,7 +30,7 @@ class Port:
 class Transport:
     """Ours, with what Twisted's transports have beyond their interfaces."""
 
-    def __init__(self, ours: Gate) -> None:
+    def __init__(self, ours: TlsConnection) -> None:
         self._ours = ours
         self._pushing: Any = None
         self.startReading = ours.resumeProducing
@@ -61,7 +61,7 @@ class Between(Protocol):
         self.tested = tested
 
     def connectionMade(self) -> None:
-        assert isinstance(self.transport, Gate)
+        assert isinstance(self.transport, TlsConnection)
         self.tested.makeConnection(Transport(self.transport))
 
     def dataReceived(self, data: bytes) -> None:
