@@ -117,6 +117,7 @@ class HeadLog:
         self._gathering: Deferred[None] | None = None
         self._applying: Deferred[None] | None = None
         self._stopped = False
+        self._inherited_index = 0  # the end of the log when this head became the leader
 
     async def start(self) -> None:
         """Load the unapplied entries, none yet known to be committed, and start applying.
@@ -413,6 +414,7 @@ class HeadLog:
     def lead(self, leads: bool) -> None:
         """Set whether this head leads, in which case entries are applied without delay."""
         self._state.leads = leads
+        self._inherited_index = self.last_index if leads else 0
         self._end_batch_delay()
 
     def commit_to(self, index: int) -> None:
@@ -452,8 +454,11 @@ class HeadLog:
                     await self._wake
                     await self._batch_delay()
                     continue
-                most = self._state.most
-                count = min(end - self.applied_index, most)
+                # A new leader serves nothing until it has applied the entries of earlier terms, so
+                # throughput matters more than latency there: each batch may wait for the disk.
+                is_replaying = self.applied_index < self._inherited_index
+                batch_size = MAX_APPLIED if is_replaying else self._state.batch_size
+                count = min(end - self.applied_index, batch_size)
                 found = await self.entries_from(self.applied_index + 1, count)
                 entries = [one.entry for one in found]
                 outcomes = await self._state.apply(entries)
@@ -461,7 +466,7 @@ class HeadLog:
                 self._on_applied(entries, outcomes)
                 self._state.commit_soon(more_come=self.last_index > self.applied_index)
                 self._cache.evict_through(min(entries[-1].index, self.followed()))
-                if len(entries) == most < MAX_APPLIED:
+                if len(entries) == batch_size < MAX_APPLIED:
                     await deferLater(self._clock, 0)  # send these responses first
                 if self._namespace.needs_write_back:
                     await self._state.run_unless_full(self._namespace.write_back)

@@ -67,14 +67,14 @@ class AuditLog:
         self._pending: list[Change] = []  # not written yet
         self._sums: tuple[int, int, int] | None = None  # the table's last number, rows and bytes
 
-    def note(self, entry: journal.Entry, kind: str, path: str, **more: Any) -> None:
+    def record(self, entry: journal.Entry, kind: str, path: str, **more: Any) -> None:
         """Record a change made by a log entry, provided that all heads support the audit log.
 
         :param more: other fields of wire.Change.
         """
-        self._note(entry, Change(kind=kind, path=path, **more))
+        self._append(entry, Change(kind=kind, path=path, **more))
 
-    def touched(
+    def record_node(
         self,
         entry: journal.Entry,
         kind: str,
@@ -92,9 +92,9 @@ class AuditLog:
         change.version, change.folder = node.version, folder or node.parent
         if node.is_folder:
             change.is_folder, change.node = True, node.id
-        self._note(entry, change)
+        self._append(entry, change)
 
-    def _note(self, entry: journal.Entry, change: Change) -> None:
+    def _append(self, entry: journal.Entry, change: Change) -> None:
         if self._registers.now.level >= Level.RIGHTS:
             command = entry.command
             asker = command.asked_by

@@ -215,7 +215,7 @@ class CommandDispatcher:
         is_covered = kind in _NOT_ADMINISTRATIVE or self._audit_log.recorded_index == entry.index
         if not is_covered and (entry.command.asked_by.name or kind == "raise_level"):
             path, text = describe(change)
-            self._audit_log.note(entry, kind, path, text=text)
+            self._audit_log.record(entry, kind, path, text=text)
 
     def finish(self) -> None:
         """Write everything that was buffered during the transaction."""

@@ -62,8 +62,8 @@ _INHERIT = """INSERT INTO chunks SELECT ?, position, chunk_id, length, digest FR
     WHERE content_id = ? AND position >= ? AND position < ?"""
 _KEEP_WHOLE = """INSERT INTO chunks SELECT ?, ?, chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position = ? AND chunk_id <> x''"""
-_WITH_EXTENT = """SELECT content_id FROM chunks WHERE chunk_id = ? AND position >= ? AND position < ?
-    ORDER BY content_id"""
+_WITH_EXTENT = """SELECT content_id FROM chunks WHERE chunk_id = ? AND position >= ?
+    AND position < ? ORDER BY content_id"""
 _EXTENTS = """SELECT position, chunk_id, length, digest FROM chunks
     WHERE content_id = ? AND position >= ? AND position < ? ORDER BY position"""
 _SET_MERGED = """UPDATE chunks SET chunk_id = ?
@@ -186,7 +186,7 @@ class Contents:
         if count != end - first or (count and (low, high) != (first, end - 1)):
             raise InvalidRequest("the staged chunks leave a gap or overlap", content_id.hex())
 
-    def check_whole(
+    def check_manifest(
         self, publish: wire.Publish, replication: int, base: bytes, chunks: Sequence[Chunk]
     ) -> int:
         """Check that a manifest is consistent, and return its number of chunks.
@@ -374,7 +374,7 @@ class Contents:
         self.write()
         return self._database.execute(_RESIZE, (replication, content_id)).rowcount > 0
 
-    def take_apart(
+    def purge(
         self, content_id: bytes, limit: int, released: list[ChunkId], less_wanted: list[ChunkId]
     ) -> int:
         """Purge up to `limit` chunks in order, and after the last one the content itself.

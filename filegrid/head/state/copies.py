@@ -57,14 +57,14 @@ class Copies:
         contents: Contents,
         policies: Policies,
         files: FileCommands,
-        history: AuditLog,
+        audit_log: AuditLog,
     ) -> None:
         self._database = database
         self._tree = tree
         self._contents = contents
         self._policies = policies
         self._files = files
-        self._audit_log = history
+        self._audit_log = audit_log
 
     def copy_file(self, change: CopyFile, entry: journal.Entry) -> journal.Outcome:
         names = split_path(change.target)
@@ -115,7 +115,7 @@ class Copies:
             base=b"",
             chunks=chunks,
         )
-        self._audit_log.touched(entry, REPLACED if old else MADE, path, node)
+        self._audit_log.record_node(entry, REPLACED if old else MADE, path, node)
         self._files.end_upload(change.completes, entry)
         wants_more = any(replication > (one.replication or 0) for one in sources)
         resized = [change.content_id] if wants_more else []

@@ -60,7 +60,7 @@ class FileCommands:
         policies: Policies,
         trash: Trash,
         rights: Grants,
-        history: AuditLog,
+        audit_log: AuditLog,
         shares: Shares,
     ) -> None:
         self._database = database
@@ -70,7 +70,7 @@ class FileCommands:
         self._policies = policies
         self._trash = trash
         self._rights = rights
-        self._audit_log = history
+        self._audit_log = audit_log
         self._shares = shares
 
     def make_folder(self, change: wire.MakeFolder, entry: journal.Entry) -> journal.Outcome:
@@ -104,7 +104,7 @@ class FileCommands:
             at = self._tree.add_folder(at, name.encode(), mtime_ms=wall_ms, version=version)
         last, path = names[-1].encode(), join_path(names)
         new = self._tree.add_folder(at, last, mtime_ms=wall_ms, version=version, attributes=own)
-        self._audit_log.note(
+        self._audit_log.record(
             entry, MADE, path, version=version, is_folder=True, node=new, folder=at
         )
         return self._tree.need(names).outcome(path)
@@ -122,7 +122,7 @@ class FileCommands:
         chunks, changed = self._new_chunks(change, session)
         self._contents.check_staged(change.content_id, first_new(change), change.first_index)
         replication, asked = self._replication_of(change, parent, old, entry)
-        count = self._contents.check_whole(change, replication, base, chunks)
+        count = self._contents.check_manifest(change, replication, base, chunks)
         attributes = of_version(change, old)
         gain = UsageDelta(parent, 0 if old else 1, change.size - (old.size or 0 if old else 0))
         self._policies.check_quotas([gain, *self.freed_by(change.completes, names)])
@@ -147,7 +147,7 @@ class FileCommands:
             chunks=chunks,
             changed=changed,
         )
-        self._audit_log.touched(entry, _kind_of(change, old), path, node)
+        self._audit_log.record_node(entry, _kind_of(change, old), path, node)
         self.end_upload(change.completes, entry)
         outcome = node.outcome(path)
         if new:
@@ -226,7 +226,7 @@ class FileCommands:
         check_version(node, change.base_version, path)
         attributes = changed(change, node)
         node = self._tree.set_attributes(node, attributes, version=entry.index)
-        self._audit_log.touched(entry, ATTRIBUTES, path, node)
+        self._audit_log.record_node(entry, ATTRIBUTES, path, node)
         return node.outcome(path)
 
     def rename(self, change: wire.Rename, entry: journal.Entry) -> journal.Outcome:
@@ -260,7 +260,7 @@ class FileCommands:
         self._tree.move(source, parent, target_names[-1].encode())
         if not source.is_folder:
             self._shares.moved(source, parent, target_names[-1].encode())
-        self._audit_log.touched(
+        self._audit_log.record_node(
             entry,
             MOVED,
             path,
@@ -300,7 +300,7 @@ class FileCommands:
         if change.if_plain and self._database.execute(_IS_CONFIGURED, (node.id,)).fetchone()[0]:
             raise InvalidRequest("the folder has a policy, a grant or a share link", path)
         self.move_to_trash(node, path, entry, now=change.now)
-        self._audit_log.touched(entry, REMOVED, path, node)
+        self._audit_log.record_node(entry, REMOVED, path, node)
         return journal.Outcome(count=1)
 
     def move_to_trash(
@@ -331,7 +331,7 @@ class FileCommands:
         self._policies.check_quotas([UsageDelta(parent, *self._tree.weight(node))])
         self._trash.take_out(node, parent, names[-1].encode())
         path = join_path(names)
-        self._audit_log.touched(entry, RESTORED, path, node, parent)
+        self._audit_log.record_node(entry, RESTORED, path, node, parent)
         # The policy that determined the node's replication is unknown: the trash has none.
         resized = self._policies.moved(node, None, parent, entry.command.replication)
         if resized:

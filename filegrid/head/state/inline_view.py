@@ -47,7 +47,7 @@ class UnflushedChunk(NamedTuple):
 def data_of(
     database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData], key: ChunkKey
 ) -> bytes | None:
-    content_id, position = place
+    content_id, position = key
     if position == 0 and (kept := in_memory.get(content_id)) is not None:
         return kept.data
     row = database.execute(_DATA, key).fetchone()

@@ -91,7 +91,7 @@ class StoredBackups:
         self._contents.check_id(content.content_id, session)
         chunks = self._contents.new_chunks(content.chunks, session)
         self._contents.check_staged(content.content_id, 0, content.first_index)
-        count = self._contents.check_whole(content, content.replication, b"", chunks)
+        count = self._contents.check_manifest(content, content.replication, b"", chunks)
 
         wall_ms, log_time_ms = entry.command.wall_ms, entry.command.log_time_ms
         folder = self._tree.child(_BESIDE_ROOT, BACKUPS)

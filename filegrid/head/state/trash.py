@@ -203,7 +203,7 @@ class Trash:
                     continue
             else:
                 assert node.content_id is not None
-                left -= self._contents.take_apart(node.content_id, left, released, less_wanted)
+                left -= self._contents.purge(node.content_id, left, released, less_wanted)
                 if not left:
                     break  # some of the content may remain
             self._tree.drop(node)

@@ -41,7 +41,7 @@ class Restorable(Checker):
 
     def probe(self) -> None:
         machine, head = self.world.grid.leader(), self.world.grid.leading()
-        if machine is None or head is None or not head._namespace._fresh:
+        if machine is None or head is None or not head._namespace._inline:
             return  # nothing is in the log alone
         if head._log.applied_index < head._log.last_index or head._namespace.is_held:
             return  # nobody can tell yet what is to be there
@@ -58,7 +58,7 @@ class Restorable(Checker):
     def _damage(self, disk: SimulatedDisk, head: Head) -> str:
         """Before all contents that only the log has."""
         journal = head._log._journal
-        needed = min(one.log_index for one in head._namespace._fresh.values())
+        needed = min(one.log_index for one in head._namespace._inline.values())
         index = self._random.randint(journal.first_index, needed)
         segment = next(one for one in journal._segments if index <= one.last_index)
         first, offset = segment.group_with(index)

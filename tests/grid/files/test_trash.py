@@ -167,11 +167,11 @@ class FullHeads(TrashCase):
         self.grid.advance(1)
         with self.assertRaises(NoSpace) as refused:
             self.put("/c", content(CHUNK))
-        self.assertIn("the disks of the heads", str(refused.exception))
+        self.assertIn("the heads' disks", str(refused.exception))
         larger = SetAttributes(path="/b", attributes=Attributes(metadata={"a": "b" * 2000}))
         with self.assertRaises(NoSpace):
             self.run_(self.client.access.session.change(larger, Node))
-        self.assertIn("the disks of the heads", self.status().because[0])
+        self.assertIn("the heads' disks", self.status().because[0])
         second.disk.capacity_bytes = roomy_bytes
         self.grid.advance(4)
         self.run_(self.client.remove("/b"))

@@ -115,7 +115,7 @@ class Keeping(HeadsCase):
         self.grid.advance(4 * INTERVAL)
         status = self.status()
         self.assertEqual(status.backups.kept, 0)
-        self.assertIn("no backup could be kept in the grid", " ".join(status.warnings))
+        self.assertIn("the scheduled metadata backup failed", " ".join(status.warnings))
         self.assertEqual(self.events(), [Event.KIND_BACKUP_FAILED])
         for machine in self.grid.chunk_servers[1:]:
             self.grid.wait(machine.start())

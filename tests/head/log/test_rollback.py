@@ -58,7 +58,7 @@ class Meets(RollbackCase):
     def test_entries_lost(self) -> None:
         """Entries that it had, and that are committed, are missed, at every start."""
         self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15))
-        self.assertIn("entries up to 14", self.refuse(2, 14, 2))
+        self.assertIn("log index 14", self.refuse(2, 14, 2))
         self.refuse(3, 14, 9)
         self.meet(4, 15, 2)
 
@@ -78,7 +78,7 @@ class Meets(RollbackCase):
         """A count of starts that was seen before, in another process, is one of an old disk."""
         self.meet(4, 10, 2)
         self.refuse(3, 10, 2)
-        self.assertIn("for the 4. time", self.refuse(4, 10, 2, run=b"other"))
+        self.assertIn("its boot count is 4", self.refuse(4, 10, 2, run=b"other"))
         self.meet(4, 10, 2)
 
     def test_last_words(self) -> None:

@@ -104,7 +104,7 @@ class Quota(SynchronousTestCase):
                 database.execute("CREATE TABLE one (id)")
         error = diagnose(disk, folder, as_fatal_error(caught.exception))
         self.assertIsInstance(error, NoSpace)
-        self.assertRegex(str(error), "^/data: the disk is full; free or add space")
+        self.assertRegex(str(error), "^/data: the disk is full; free or add disk space")
 
 
 class WrittenBack(SynchronousTestCase):
