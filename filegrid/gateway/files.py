@@ -77,7 +77,7 @@ class FilesApi:
         """
         client = await self._client_for(request)
         path = path_of(request.path.removeprefix(TOP))
-        await self._expiry.look(client, path)
+        await self._expiry.scan(client, path)
         if request.method in ("GET", "HEAD"):
             archive = options.parameters(request, "archive").get("archive")
             if archive is not None:

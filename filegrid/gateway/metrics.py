@@ -36,9 +36,9 @@ class MetricsEndpoint:
     """
 
     def __init__(
-        self, client: GridClient, callers: Callers, latencies: Latencies, glance: StatusPoller
+        self, client: GridClient, callers: Callers, latencies: Latencies, poller: StatusPoller
     ) -> None:
-        self._glance = glance
+        self._poller = poller
         self._callers = callers
         self._latencies = latencies
         self._clock = client.runtime.clock
@@ -58,7 +58,7 @@ class MetricsEndpoint:
         is_known = now - self._known.get(caller, -math.inf) <= AUTH_CACHE_SECONDS
         if not is_known:
             await self._authenticate(request)
-        status = await self._glance.status()
+        status = await self._poller.status()
         if is_known and status is not None and status["leader"] is not None:
             with suppress(GridError):  # the leader may just have failed
                 await self._authenticate(request)

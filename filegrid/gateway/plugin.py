@@ -35,7 +35,7 @@ def _open(opening: NodeArguments) -> Gateway:
     settings = opening.settings
     credentials = PublicCredentials(settings.tls.certificate, settings.tls.authority)
 
-    def open_door(connect: Callable[[str, Identity | None], Connection]) -> PublicListener:
+    def listen(connect: Callable[[str, Identity | None], Connection]) -> PublicListener:
         from twisted.internet import reactor
 
         side = PublicSide(credentials, connect, opening.runtime.clock, Slabs())
@@ -44,4 +44,4 @@ def _open(opening: NodeArguments) -> Gateway:
 
     node = settings.node
     client = GridClient(opening.runtime, opening.identity, node.heads, rack=node.rack)
-    return Gateway(client, open_door, credentials.hosts)
+    return Gateway(client, listen, credentials.hosts)

@@ -1,10 +1,10 @@
 """Serve share links at ``/share/TOKEN/...``. A link gives access to one file or folder only.
 
 ===========================  =====================================================================
-GET, HEAD a file             as below ``/files``
-GET, HEAD a folder           a page that lists it; with ``?archive=zip`` or ``tar`` all below it
-PUT a name in a folder       adds a file, where the link is for that. One that is there already
-                             stays, and the new one gets another name
+GET, HEAD a file             Return its bytes, as ``/files`` does.
+GET, HEAD a folder           Return an HTML listing, or the tree with ``?archive=zip`` or ``tar``.
+PUT a name in a folder       Add a file through an upload link. If the name is in use, the new
+                             file gets another name.
 ===========================  =====================================================================
 
 The heads enforce a link's permissions. Responses never reveal grid paths or user names.

@@ -28,9 +28,9 @@ class WebRouter:
     """
 
     def __init__(self, client: GridClient, callers: Callers, latencies: Latencies) -> None:
-        self._glance = StatusPoller(client)
+        self._poller = StatusPoller(client)
         files = FilesApi(callers.client_for)
-        self._page = PageRouter(client, Sessions(client, callers), self._glance, latencies)
+        self._page = PageRouter(client, Sessions(client, callers), self._poller, latencies)
         page = latencies.measured("page", self._page.answer)
         self._routes: Mapping[bytes, Handler] = {
             b"": page,
@@ -38,16 +38,16 @@ class WebRouter:
             b"files": latencies.measured("files", files.answer),
             b"share": latencies.measured("share", ShareLinks(client).answer),
             b"health": self._health,
-            b"metrics": MetricsEndpoint(client, callers, latencies, self._glance).answer,
+            b"metrics": MetricsEndpoint(client, callers, latencies, self._poller).answer,
         }
 
     def start(self) -> None:
-        self._page.lookout.start()
+        self._page.status_cache.start()
 
     async def stop(self) -> None:
         """Stop polling the status, and end the event streams of open pages."""
-        await self._page.lookout.stop()
-        await self._glance.stop()
+        await self._page.status_cache.stop()
+        await self._poller.stop()
 
     async def answer(self, request: Request) -> Answer:
         """Pass a request to the handler for its path.
@@ -62,7 +62,7 @@ class WebRouter:
 
     async def _health(self, request: Request) -> Answer:
         if request.path == b"/health/ready":
-            if not await self._glance.has_leader():
+            if not await self._poller.has_leader():
                 raise HttpError(503, "the grid has no leader, or it cannot be reached")
         elif request.path != b"/health/live":
             raise HttpError(404, "not found; use /health/live or /health/ready")

@@ -57,7 +57,7 @@ class FoldersApi:
         query = parameters(request, "after", "from")
         after = query.get("after") or cursor_before(query.get("from", ""))
         path = path_of(request.path.removeprefix(b"/page/list"))
-        await self._expiry.look(client, f"{path.rstrip('/')}/")
+        await self._expiry.scan(client, f"{path.rstrip('/')}/")
         entries, following = await client.list_page(path, after)
         found = [
             {"name": one.name, "kind": one.kind, "size": one.size, "changed": one.mtime}

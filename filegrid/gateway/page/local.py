@@ -34,7 +34,7 @@ class LocalPage(Factory):
         self._client = client
         self._authority = authority
         self._gateway = gateway
-        self._glance = StatusPoller(client)
+        self._poller = StatusPoller(client)
         self._connections: set[Connection] = set()
 
     async def start(self, reactor: Any, port: int) -> str:
@@ -55,16 +55,16 @@ class LocalPage(Factory):
         self._page = PageRouter(
             self._client,
             owner,
-            self._glance,
+            self._poller,
             authority=self._authority,
             gateway=self._gateway,
         )
-        self._page.lookout.start()
+        self._page.status_cache.start()
         return f"http://{address}/#enter/{owner.secret}"
 
     async def stop(self) -> None:
-        await self._page.lookout.stop()
-        await self._glance.stop()
+        await self._page.status_cache.stop()
+        await self._poller.stop()
         for connection in list(self._connections):
             connection.abort()
         await maybeDeferred(self._port.stopListening)

@@ -46,17 +46,17 @@ class PageRouter:
         self,
         client: GridClient,
         users: Users,
-        glance: StatusPoller,
+        poller: StatusPoller,
         latencies: Latencies | None = None,
         authority: Authority | None = None,
         gateway: str = "",
     ) -> None:
         self._users = users
-        self._glance = glance
+        self._poller = poller
         self._clock = client.runtime.clock
         self._files = FilesApi(users.client_for)
         self._assets = load_assets()
-        self.lookout = StatusCache(client, glance, latencies)
+        self.status_cache = StatusCache(client, poller, latencies)
         self._handlers: Mapping[tuple[str, str], Handler] = {
             ("GET", "session"): self._get_session,
             ("POST", "session"): self._log_in,
@@ -111,7 +111,7 @@ class PageRouter:
         if user.is_operator:
             return None
         client = await self._users.client_for(request)
-        status = await self._glance.status()
+        status = await self._poller.status()
         if status is None or status["leader"] is None:  # only the leader knows the grants
             raise Unavailable("the grid has no leader and cannot accept changes")
         if status["rights"]["open"]:
@@ -134,7 +134,7 @@ class PageRouter:
 
     async def _follow(self, request: Request) -> Answer:
         reads_all = await self._reads_all(await self._users.user(request), request)
-        frames = self.lookout.frames(with_events=reads_all)
+        frames = self.status_cache.frames(with_events=reads_all)
         headers = [
             ("Content-Type", "text/event-stream"),
             ("Cache-Control", "no-store"),
@@ -156,7 +156,7 @@ class PageRouter:
         check_at = self._clock.seconds() + CHECK_SECONDS
         async with aclosing(frames):
             async for frame in frames:
-                if self._clock.seconds() >= check_at and await self._glance.has_leader():
+                if self._clock.seconds() >= check_at and await self._poller.has_leader():
                     try:
                         user = await self._users.user(request)
                         if reads_all and not await self._reads_all(user, request):

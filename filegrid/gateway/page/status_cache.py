@@ -58,10 +58,10 @@ class StatusCache:
     """
 
     def __init__(
-        self, client: GridClient, glance: StatusPoller, latencies: Latencies | None = None
+        self, client: GridClient, poller: StatusPoller, latencies: Latencies | None = None
     ) -> None:
         self._client = client
-        self._glance = glance
+        self._poller = poller
         self._runtime = client.runtime
         self._latencies = latencies
         self._polls = Tasks("polling the grid's status")
@@ -95,7 +95,7 @@ class StatusCache:
 
     async def _poll(self) -> None:
         now = self._runtime.clock.seconds()
-        status = await self._glance.status()
+        status = await self._poller.status()
         latest: Point | None = None
         if now >= self._point_at:
             latest = self._measure(status)
@@ -110,7 +110,7 @@ class StatusCache:
         if self._latencies is not None:
             before, self._buckets = self._buckets, buckets(self._latencies.families())
             requests = latency_quantile(before, self._buckets)
-        heads = self._glance.answer_seconds
+        heads = self._poller.answer_seconds
         latest = point(self._runtime.wall_seconds(), status, heads, requests)
         self._points.append(latest)
         return latest

@@ -57,7 +57,7 @@ class S3Router:
         await reject_bucket_in_host(call, self._hosts)
         operation = find_operation(call.request, call.target)
         if call.target.bucket:
-            await self._expiry.look(call.client, f"{call.bucket}/{call.target.key}")
+            await self._expiry.scan(call.client, f"{call.bucket}/{call.target.key}")
         try:
             return await operation.handler(call)
         except NoSuchPath as error:

@@ -46,10 +46,10 @@ class PageCase(GridCase):
         callers = Callers(client)
         self.addCleanup(lambda: self.run_(client.close()))
         self.addCleanup(lambda: self.run_(callers.close()))
-        glance = StatusPoller(client)
-        page = PageRouter(client, sessions.Sessions(client, callers), glance)
-        self.addCleanup(lambda: self.run_(glance.stop()))
-        self.addCleanup(lambda: self.run_(page.lookout.stop()))
+        poller = StatusPoller(client)
+        page = PageRouter(client, sessions.Sessions(client, callers), poller)
+        self.addCleanup(lambda: self.run_(poller.stop()))
+        self.addCleanup(lambda: self.run_(page.status_cache.stop()))
         return page
 
     def ask(
@@ -472,15 +472,15 @@ class Live(PageCase):
         """All pages are told what the heads were asked once; and that a server has gone."""
         self.run_(self.operator.grant("ada", "read", "/"))
         cookie, asked = self.log_in(), 0
-        look = self.page.lookout._client.status
+        look = self.page.status_cache._client.status
 
         async def status() -> dict[str, Any]:
             nonlocal asked
             asked += 1
             return await look()
 
-        self.patch(self.page.lookout._client, "status", status)
-        self.page.lookout.start()
+        self.patch(self.page.status_cache._client, "status", status)
+        self.page.status_cache.start()
         self.grid.advance(1)
         streams = [self.follow(cookie) for _ in range(200)]
         for stream in streams:
@@ -501,7 +501,7 @@ class Live(PageCase):
 
     def test_end(self) -> None:
         """A page that stays open is told no more once its key is removed."""
-        self.page.lookout.start()
+        self.page.status_cache.start()
         self.grid.advance(1)
         stream = self.follow(self.log_in())
         self.run_(self.hear(stream, "state"))
@@ -514,7 +514,7 @@ class Live(PageCase):
         self.run_(self.operator.mkdir("/mine"))
         for path in ("/mine", "/"):
             self.run_(self.operator.grant("ada", "read", path))
-        self.page.lookout.start()
+        self.page.status_cache.start()
         self.grid.advance(1)
         cookie = self.log_in()
         stream = self.follow(cookie)
@@ -537,7 +537,7 @@ class Live(PageCase):
 
     def test_no_leader(self) -> None:
         """The page says so, and that it is over."""
-        self.page.lookout.start()
+        self.page.status_cache.start()
         self.grid.advance(1)
         stream = self.follow(self.log_in())
         self.run_(self.hear(stream, "state"))

@@ -177,7 +177,7 @@ class Ending(SharesCase):
         self.grid.advance(31)
         status, _, body = self.ask(link, headers=PAGE)
         self.assertEqual(status, 404)
-        self.assertIn(b"leads nowhere any more", body)
+        self.assertIn(b"no longer valid", body)
         self.assertEqual(self.run_(self.ann.shares()), [])
         self.assertEqual(self.ask("/share/none/")[0], 404)
 
