@@ -1,7 +1,7 @@
-"""Run a chunk server straight from a checkout: twistd -noy tap/chunk.tac
+"""Run a chunk server directly from a checkout: twistd -noy tap/chunk.tac
 
-Its settings are in chunk.toml beside this file, or in the file that FILEGRID_CONFIG names.
-It makes its folder where FILEGRID_CREATE is set: FILEGRID_CREATE=1 twistd -noy tap/chunk.tac, the first time.
+The settings are read from chunk.toml in this folder, or from the file in $FILEGRID_CONFIG.
+On the first start, set FILEGRID_CREATE=1 to create the data folder.
 """
 
 import sys

@@ -1,6 +1,6 @@
-"""Run a gateway straight from a checkout: twistd -noy tap/gateway.tac
+"""Run a gateway directly from a checkout: twistd -noy tap/gateway.tac
 
-Its settings are in gateway.toml beside this file, or in the file that FILEGRID_CONFIG names.
+The settings are read from gateway.toml in this folder, or from the file in $FILEGRID_CONFIG.
 """
 
 import sys

@@ -1,7 +1,7 @@
-"""Run a head straight from a checkout: twistd -noy tap/head.tac
+"""Run a head directly from a checkout: twistd -noy tap/head.tac
 
-Its settings are in head.toml beside this file, or in the file that FILEGRID_CONFIG names.
-It makes the grid where FILEGRID_CREATE is set: FILEGRID_CREATE=1 twistd -noy tap/head.tac, the first time.
+The settings are read from head.toml in this folder, or from the file in $FILEGRID_CONFIG.
+On the first start, set FILEGRID_CREATE=1 to create the grid.
 """
 
 import sys

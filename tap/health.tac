@@ -1,6 +1,6 @@
-"""Run a health node straight from a checkout: twistd -noy tap/health.tac
+"""Run a health node directly from a checkout: twistd -noy tap/health.tac
 
-Its settings are in health.toml beside this file, or in the file that FILEGRID_CONFIG names.
+The settings are read from health.toml in this folder, or from the file in $FILEGRID_CONFIG.
 """
 
 import sys

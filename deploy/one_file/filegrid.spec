@@ -1,23 +1,23 @@
-"""What PyInstaller packs, as a folder; build.py makes one file of it."""
+"""The PyInstaller spec. It produces a folder, which build.py turns into a single file."""
 
 from PyInstaller.utils.hooks import collect_data_files, collect_submodules
 
-ROOT = f"{SPECPATH}/../.."  # noqa: F821  # PyInstaller runs this with names of its own
+ROOT = f"{SPECPATH}/../.."  # noqa: F821  # PyInstaller injects these globals
 
 analysis = Analysis(  # noqa: F821
     [f"{SPECPATH}/main.py"],  # noqa: F821
     pathex=[ROOT],
-    # Commands and services are found by their names, while it runs.
+    # Commands and services are imported by name at run time.
     hiddenimports=collect_submodules("filegrid", filter=lambda name: "fsspec" not in name),
     datas=[
         *collect_data_files("filegrid"),
-        # twistd looks for its commands among files.
+        # twistd discovers its plugins by scanning source files.
         *collect_data_files(
             "twisted", include_py_files=True, includes=["__init__.py", "plugins/__init__.py"]
         ),
         (f"{ROOT}/twisted/plugins/filegrid_plugins.py", "twisted/plugins"),
     ],
-    # PyInstaller would load them at every start.
+    # PyInstaller's hooks would import these at every start.
     excludes=["setuptools", "pkg_resources", "_distutils_hack"],
 )
 program = EXE(  # noqa: F821

@@ -1,10 +1,10 @@
-/* What `dist/filegrid` begins with: it unpacks the program behind it once, and then starts that.
+/* The launcher at the start of `dist/filegrid`. It unpacks the appended program once, then runs it.
  *
- * PyInstaller's own way to make one file unpacks all of it at every start, which takes longer than
- * most commands, and removes it at the end, also under the nodes that `filegrid up` left running.
+ * PyInstaller's own one-file mode unpacks everything at every start, which takes longer than most
+ * commands, and deletes it at exit, even while nodes started by `filegrid up` are still using it.
  *
- * Behind this program come the files, each as a `struct record`, its path and its bytes, and at the
- * end of all a `struct trailer`. build.py writes them. Numbers are as this machine has them. */
+ * build.py appends each file as a `struct record` followed by its path and contents, and ends with
+ * a `struct trailer`. Integers are in native byte order. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -21,21 +21,21 @@
 
 struct record {
     uint64_t size;
-    uint32_t mode; /* of a link, the bytes are where it leads */
+    uint32_t mode; /* for a symbolic link, the contents are its target */
     uint32_t path_bytes;
 };
 
 struct trailer {
-    uint64_t start; /* of the first record */
-    char build[24]; /* names what is packed; ends with NUL */
+    uint64_t start; /* the offset of the first record */
+    char build[24]; /* the build id, NUL-terminated */
     char magic[8];
 };
 
 static const char MAGIC[8] = "FGPACKED";
-static const char WHOLE[] = "whole"; /* is there once all else is */
+static const char WHOLE[] = "whole"; /* marker file, created after unpacking */
 
 static void fail(const char *what, const char *path) {
-    fprintf(stderr, "filegrid: %s: %s: %s; name a folder for it with FILEGRID_UNPACKED\n", path,
+    fprintf(stderr, "filegrid: %s: %s: %s; set FILEGRID_UNPACKED to a folder to unpack into\n", path,
             what, strerror(errno));
     exit(1);
 }
@@ -43,22 +43,22 @@ static void fail(const char *what, const char *path) {
 static void get(int file, void *into, size_t size) {
     if (read(file, into, size) != (ssize_t)size) {
         errno = EIO;
-        fail("this program is cut off", "/proc/self/exe");
+        fail("the executable is truncated", "/proc/self/exe");
     }
 }
 
-/* Make the folders above a path. */
-static void make_above(char *path) {
+/* Create the parent folders of a path. */
+static void make_parents(char *path) {
     for (char *slash = path + 1; (slash = strchr(slash, '/')); *slash++ = '/') {
         *slash = 0;
         mkdir(path, 0755);
     }
 }
 
-/* Whether a folder can be made, and nobody else can put programs there that we would run. */
-static int is_ours(char *folder) {
+/* Create a folder, and return whether only this user can put programs in it. */
+static int is_private(char *folder) {
     struct stat found;
-    make_above(folder);
+    make_parents(folder);
     mkdir(folder, 0700);
     if (lstat(folder, &found))
         return 0;
@@ -67,24 +67,24 @@ static int is_ours(char *folder) {
            !(found.st_mode & (S_IWGRP | S_IWOTH)) && access(folder, W_OK) == 0;
 }
 
-/* Where programs of this user are kept. */
+/* Choose the folder to unpack into. */
 static void choose(char *folder) {
-    const char *told = getenv("FILEGRID_UNPACKED"), *home = getenv("HOME");
-    if (told && *told) {
-        snprintf(folder, PATH_MAX, "%s", told);
-        if (!is_ours(folder) || !realpath(told, folder))
-            fail("is no folder of yours that only you can write to", told);
-        setenv("FILEGRID_UNPACKED", folder, 1); /* nodes start in folders of their own */
+    const char *configured = getenv("FILEGRID_UNPACKED"), *home = getenv("HOME");
+    if (configured && *configured) {
+        snprintf(folder, PATH_MAX, "%s", configured);
+        if (!is_private(folder) || !realpath(configured, folder))
+            fail("must be a folder that you own and only you can write to", configured);
+        setenv("FILEGRID_UNPACKED", folder, 1); /* absolute, because nodes change directory */
         return;
     }
     if (geteuid() == 0)
         snprintf(folder, PATH_MAX, "/var/cache/filegrid");
     else
         snprintf(folder, PATH_MAX, "%s/.cache/filegrid", home ? home : "");
-    if (!is_ours(folder)) {
+    if (!is_private(folder)) {
         snprintf(folder, PATH_MAX, "/var/tmp/filegrid-%u", geteuid());
-        if (!is_ours(folder))
-            fail("cannot unpack there", folder);
+        if (!is_private(folder))
+            fail("cannot unpack into this folder", folder);
     }
 }
 
@@ -95,12 +95,12 @@ static void unpack(int file, const struct trailer *trailer, off_t end, const cha
     while (lseek(file, 0, SEEK_CUR) < end) {
         get(file, &record, sizeof record);
         if (record.path_bytes >= sizeof name || (S_ISLNK(record.mode) && record.size >= sizeof link))
-            fail("this program is damaged", "/proc/self/exe");
+            fail("the executable is damaged", "/proc/self/exe");
         get(file, name, record.path_bytes);
         name[record.path_bytes] = 0;
         snprintf(path, sizeof path, "%s/%s", folder, name);
-        make_above(path);
-        unlink(path); /* of a try that was cut off */
+        make_parents(path);
+        unlink(path); /* left by an interrupted attempt */
         if (S_ISLNK(record.mode)) {
             get(file, link, record.size);
             link[record.size] = 0;
@@ -129,12 +129,12 @@ int main(int count, char **arguments) {
     int file = open("/proc/self/exe", O_RDONLY | O_CLOEXEC);
     ssize_t length = readlink("/proc/self/exe", self, sizeof self - 1);
     if (file < 0 || length < 0)
-        fail("is /proc mounted", "/proc/self/exe");
+        fail("cannot open the executable (is /proc mounted?)", "/proc/self/exe");
     self[length] = 0;
     off_t end = lseek(file, -(off_t)sizeof trailer, SEEK_END);
     get(file, &trailer, sizeof trailer);
     if (memcmp(trailer.magic, MAGIC, sizeof MAGIC))
-        fail("this program is cut off", self);
+        fail("the executable is truncated", self);
 
     choose(folder);
     size_t used = strlen(folder);
@@ -143,8 +143,8 @@ int main(int count, char **arguments) {
     if (access(path, F_OK)) {
         mkdir(folder, 0700);
         int place = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        if (place < 0 || flock(place, LOCK_EX)) /* others may start at the same time */
-            fail("cannot unpack there", folder);
+        if (place < 0 || flock(place, LOCK_EX)) /* other processes may be unpacking too */
+            fail("cannot unpack into this folder", folder);
         if (access(path, F_OK)) {
             unpack(file, &trailer, end, folder);
             if (syncfs(place) || close(open(path, O_WRONLY | O_CREAT | O_CLOEXEC, 0600)))
@@ -153,11 +153,11 @@ int main(int count, char **arguments) {
         close(place);
     }
     setenv("FILEGRID_FILE", self, 1); /* filegrid/deploy/executables.py */
-    /* PyInstaller's program finds its libraries, but for one that it needs itself. */
+    /* PyInstaller's bootloader finds the bundled libraries, except for one that it needs itself. */
     const char *others = getenv("LD_LIBRARY_PATH");
     snprintf(path, sizeof path, "%s/_internal%s%s", folder, others ? ":" : "", others ? others : "");
     setenv("LD_LIBRARY_PATH", path, 1);
     snprintf(path, sizeof path, "%s/filegrid", folder);
     execv(path, arguments);
-    fail("cannot be run", path);
+    fail("cannot run the program", path);
 }

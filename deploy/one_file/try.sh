@@ -1,10 +1,10 @@
 #!/bin/sh
-# Try dist/filegrid where there is nothing else: in an empty root with the C library, /proc, /dev/null,
-# /dev/shm and /tmp. All of it, the processes and the network too, is gone at the end.
+# Smoke-test dist/filegrid in an empty root that has only the C library, /proc, /dev/null, /dev/shm
+# and /tmp. It runs in private namespaces, so no files, processes or ports are left behind.
 set -eu
 if [ "${1:-}" != inside ]; then
     alone="unshare --map-root-user --mount --pid --net --fork --kill-child"
-    $alone true || { echo "this machine does not let us try it in an empty root"; exit 0; }
+    $alone true || { echo "skipped: this machine does not allow user namespaces"; exit 0; }
     exec $alone "$0" inside
 fi
 
@@ -17,7 +17,7 @@ mount -t proc none "$root/proc"
 touch "$root/dev/null"
 mount --bind /dev/null "$root/dev/null"
 echo root:x:0:0:root:/:/bin/false > "$root/etc/passwd"
-# The C library is the machine's own. Its loader knows the place of the others by this file's name.
+# Use the host's C library, at the paths where its dynamic loader expects it.
 loader=$(ldd /bin/sh | grep -o '/[^ ]*ld-[^ ]*')
 libraries=$(dirname "$(ldd /bin/sh | grep -o '/[^ ]*libc\.so[^ ]*')")
 mkdir -p "$root$(dirname "$loader")" "$root$libraries"
@@ -39,4 +39,4 @@ run twistd filegrid-head --help > /dev/null
 run config systemd | grep -q "ExecStart=/filegrid twistd "
 run simulate --seeds 1-2 --minutes 0.1 > /dev/null
 run down --home /grid
-echo "it works alone"
+echo "dist/filegrid works in an empty root"

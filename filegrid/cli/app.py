@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from importlib import import_module
 from typing import Any
 
@@ -59,6 +60,19 @@ _WITHOUT_GRID = (
 options.
 """
 
+SECTIONS = {
+    "Get started": "up down demo",
+    "Work with files": "ls put get sync cp mv rm mkdir cat stat find du digest watch trash",
+    "Use other interfaces": "mount umount page",
+    "Control access": "grant key share ca",
+    "Monitor the grid": "status top df events fsck explain whatif",
+    "Set up machines": "create invite join config completion",
+    "Maintain the grid": "policy quota drain undrain repair balance heads handover",
+    "Back up and recover": "backup restore rebuild discard-unknown",
+    "Test and measure": "start stop kill bench simulate",
+}
+"""The commands by task, in the order of `filegrid --help` and the reference."""
+
 
 class Commands(click.Group):
     """A group that loads the subcommands in :data:`_MODULES` on demand."""
@@ -73,6 +87,18 @@ class Commands(click.Group):
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return sorted(_MODULE_OF_COMMAND)
+
+    def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
+        """List the commands by task. A long summary is wrapped rather than truncated."""
+        width = max(map(len, _MODULE_OF_COMMAND))
+        for title, names in SECTIONS.items():
+            rows = [
+                (name.ljust(width), command.get_short_help_str(limit=sys.maxsize))
+                for name in names.split()
+                if (command := self.get_command(ctx, name))
+            ]
+            with formatter.section(title):
+                formatter.write_dl(rows)
 
     def invoke(self, ctx: click.Context) -> Any:
         try:
@@ -131,12 +157,13 @@ def with_shared_options(command: click.Command) -> click.Command:
     cls=Commands,
     params=list(_shared_options()),
     invoke_without_command=True,
+    epilog="Run 'filegrid COMMAND --help' for the details of a command.",
     context_settings={"help_option_names": ["-h", "--help"]},
 )
 @click.version_option(__version__, prog_name="filegrid")
 @click.pass_context
 def cli(ctx: click.Context) -> None:
-    """FileGrid: a fast, replicated file store that tolerates unreliable machines."""
+    """A fast, replicated file store that tolerates unreliable machines."""
     ctx.ensure_object(Invocation)
     if ctx.invoked_subcommand is None:
         note(ctx.get_help())

@@ -10,8 +10,9 @@ from collections.abc import Iterator
 from inspect import cleandoc
 
 import click
+import SECTIONS
 
-from filegrid.cli.app import cli
+from filegrid.cli.app import SECTIONS, cli
 from filegrid.config.client import ClientConfig
 from filegrid.config.schema import SettingKey, keys
 from filegrid.config.settings import Settings
@@ -19,32 +20,33 @@ from filegrid.config.settings import Settings
 _ROLES = ("head", "chunk", "health", "gateway")
 
 _OPENING = """\
-# Reference
+# Settings and command reference
 
-Made from the code by `make reference`: every setting and every command.
-`twistd filegrid-head --help`, `filegrid --help` and `filegrid COMMAND --help` show the same.
+This page lists every setting and command. It is generated from the code by `make reference`.
+`filegrid COMMAND --help` and `twistd filegrid-head --help` print the same information.
 """
 
-_OF_SERVICES = """\
-## Settings of the services
+_SERVICE_SETTINGS = """\
+## Service settings
 
-Each is a key of the service's TOML file (`chunk_bytes` in the table `[grid]`), and a flag of its
-command line (`--grid-chunk-bytes`), which wins. `filegrid up --set grid.chunk_bytes=...` gives it
-to all nodes of a grid on this machine. Give every node of a grid the same, except in `[node]` and
-`[tls]`.
+A service reads its settings from a TOML file: `grid.chunk_bytes` is the key `chunk_bytes` in the
+table `[grid]`. Each setting is also a command-line flag, such as `--grid-chunk-bytes`, which
+overrides the file. For a local grid, `filegrid up --set grid.chunk_bytes=...` sets it on all nodes.
+
+Use the same values on every node, except for `[node]`, `[tls]` and `election.priority`.
 """
 
-_OF_CLIENTS = """\
-## Settings of clients
+_CLIENT_SETTINGS = """\
+## Client settings
 
-They stand in the `grid.toml` that `--grid` or the variable `FILEGRID_GRID` names.
+A client reads its settings from the first of these: the file given with `--grid`, the file named by
+`$FILEGRID_GRID`, `./grid.toml` and `~/.config/filegrid/grid.toml`.
 """
 
-_OF_COMMANDS = """\
+_COMMANDS = """\
 ## Commands
 
-`--grid FILE`, `--timeout SECONDS` and `--trace`, which tells where the time went, go with every
-command that uses a grid.
+Every command that connects to a grid also accepts these options:
 """
 
 
@@ -52,11 +54,13 @@ def reference() -> str:
     """Return the whole document."""
     pieces = [
         _OPENING,
-        _OF_SERVICES,
+        _SERVICE_SETTINGS,
         _table(["Setting", "Used by", "Default", "Valid values", "Description"], _services()),
-        _OF_CLIENTS,
+        _CLIENT_SETTINGS,
         _table(["Setting", "Default", "Valid values", "Description"], _clients()),
-        _OF_COMMANDS,
+        _COMMANDS,
+        _table(["Option", "Description"], _global_options()),
+        _table(["Task", "Commands"], _index()),
         *(_command(names, command) for names, command in _commands("filegrid", cli)),
     ]
     return "\n".join(pieces)
@@ -77,13 +81,30 @@ def _clients() -> Iterator[list[str]]:
 
 def _describe(key: SettingKey) -> list[str]:
     default = "required" if key.required else f"`{_shown(key.default)}`"
-    return [default, key.allowed, key.rule.help]
+    return [default, key.allowed, f"{key.rule.help[0].upper()}{key.rule.help[1:]}."]
 
 
 def _shown(default: object) -> str:
     if isinstance(default, float):
         return f"{default:g}"
     return str(default) if default not in ((), "") else "none"
+
+
+def _global_options() -> Iterator[list[str]]:
+    ctx = click.Context(cli)
+    for param in cli.params:
+        is_global = isinstance(param, click.Option) and _is_shared(param)
+        if is_global and (record := param.get_help_record(ctx)):
+            yield [f"`{record[0]}`", record[1]]
+
+
+def _index() -> Iterator[list[str]]:
+    """Yield one row per task, with links to its commands. A group links to its first subcommand."""
+    anchors: dict[str, str] = {}
+    for names, _ in _commands("", cli):
+        anchors.setdefault(names.split()[0], "-".join(names.split()))
+    for title, names in SECTIONS.items():
+        yield [title, ", ".join(f"[{name}](#{anchors[name]})" for name in names.split())]
 
 
 def _commands(names: str, command: click.Command) -> Iterator[tuple[str, click.Command]]:
@@ -108,7 +129,7 @@ def _command(names: str, command: click.Command) -> str:
         if isinstance(param, click.Option) and not param.hidden and not _is_shared(param)
         if (record := param.get_help_record(ctx))
     ]
-    return f"{text}\n{_table(['Option', 'What it does'], iter(rows))}" if rows else text
+    return f"{text}\n{_table(['Option', 'Description'], iter(rows))}" if rows else text
 
 
 def _is_shared(option: click.Option) -> bool:

@@ -38,7 +38,7 @@ _NODES = HEAD + CHUNK + HEALTH
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Grid:
+class GridSettings:
     """Grid-wide settings for files."""
 
     chunk_bytes: int = setting(
@@ -146,7 +146,7 @@ class HealthSettings:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Chunk:
+class ChunkSettings:
     """Settings for the failure detection of chunk servers."""
 
     heartbeat_seconds: float = setting(
@@ -334,10 +334,10 @@ class LogSettings:
 class Settings:
     """All settings of a service. Those that its role does not use have their defaults, or None."""
 
-    grid: Grid = field(default_factory=Grid)
+    grid: GridSettings = field(default_factory=GridSettings)
     election: ElectionSettings = field(default_factory=ElectionSettings)
     health: HealthSettings = field(default_factory=HealthSettings)
-    chunk: Chunk = field(default_factory=Chunk)
+    chunk: ChunkSettings = field(default_factory=ChunkSettings)
     repair: RepairSettings = field(default_factory=RepairSettings)
     scrub: ScrubSettings = field(default_factory=ScrubSettings)
     balance: BalanceSettings = field(default_factory=BalanceSettings)

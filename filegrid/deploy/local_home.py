@@ -21,7 +21,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
 from filegrid.config.schema import Toml, keys, parse_text
-from filegrid.config.settings import Grid, Settings, check_overrides
+from filegrid.config.settings import GridSettings, Settings, check_overrides
 from filegrid.errors import InvalidRequest, NoSuchPath, UnsupportedVersion
 from filegrid.formats import HOME
 from filegrid.storage.disk import RealDisk, replace_file
@@ -61,7 +61,7 @@ class Shape:
     """Unparsed setting values by ``section.key``."""
 
     def __post_init__(self) -> None:
-        if self.chunk_servers < Grid().min_replicas:  # else no write could succeed
+        if self.chunk_servers < GridSettings().min_replicas:  # else no write could succeed
             self.settings.setdefault("grid.min_replicas", "1")
 
     def check(self) -> None:

@@ -70,7 +70,7 @@ def make_home(
         fill(staging)
     except BaseException:
         if previous_home is not None:
-            previous_home.take_back()
+            previous_home.roll_back()
         raise
     for path in sorted(staging.iterdir()):
         path.rename(folder / path.name)

@@ -191,7 +191,7 @@ class PreviousHome:
                 note(f"warning: {disk}: skipped because the disk is missing")
         return left
 
-    def take_back(self) -> None:
+    def roll_back(self) -> None:
         """Remove the folders created outside the new home, after a failure."""
         for folder in self.made:
             shutil.rmtree(folder, ignore_errors=True)

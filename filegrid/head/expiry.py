@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.logger import Logger
 
-from filegrid.config.settings import Grid
+from filegrid.config.settings import GridSettings
 from filegrid.errors import GridError
 from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.log.commit_pipeline import CommitPipeline
@@ -32,7 +32,7 @@ class Expiry:
 
     def __init__(
         self,
-        settings: Grid,
+        settings: GridSettings,
         namespace: Namespace,
         *,
         ledger: CommitPipeline,

@@ -21,9 +21,7 @@ from filegrid.chunk.segments import SEGMENT_BYTES
 from filegrid.chunk.service import ChunkServer, open_chunk_server
 from filegrid.config.client import Tls
 from filegrid.config.known_heads import KnownHeads
-from filegrid.config.settings import Chunk as ChunkSettings
-from filegrid.config.settings import Grid as GridSettings
-from filegrid.config.settings import NodeSettings, Settings
+from filegrid.config.settings import ChunkSettings, GridSettings, NodeSettings, Settings
 from filegrid.errors import GridError
 from filegrid.head.log.journal import LogSizes
 from filegrid.head.service import Head
@@ -274,7 +272,7 @@ class SimulatedGrid:
 
     :param log_sizes: of heads; :param segment_bytes: of chunk servers.
     :param sections: of the settings, by name, where they differ from the defaults.
-    :param settings: of :class:`filegrid.config.settings.Grid`, by name.
+    :param settings: of :class:`filegrid.config.settings.GridSettings`, by name.
     :ivar work_seconds: what a piece of blocking work takes; change it at any time.
     :ivar most_open: descriptors of each process that starts from now on.
     :ivar made: how many machines of each role there ever were.

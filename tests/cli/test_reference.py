@@ -31,12 +31,13 @@ COMMANDS = (
 )
 
 _OPENING = """
-## What the commands print with --json
+## JSON output
 
-Each prints one document. Here is what each key holds; `...` stands for more of the same.
+With `--json`, each of these commands prints one JSON document. The listings show the type of each
+key, and `...` stands for further entries of the same form.
 """
 
-_NAMES = {str: "text", int: "whole number", float: "number", bool: "true or false"}
+_NAMES = {str: "string", int: "integer", float: "number", bool: "boolean"}
 
 
 def shape(value: Any) -> Shape:

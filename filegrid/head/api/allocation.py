@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from filegrid.auth.tickets import session_scope
-from filegrid.config.settings import Grid
+from filegrid.config.settings import GridSettings
 from filegrid.errors import GridError, NoSpace, Unavailable
 from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.tickets import TicketIssuer
@@ -28,7 +28,7 @@ class AllocationHandlers:
     def __init__(
         self,
         runtime: Runtime,
-        settings: Grid,
+        settings: GridSettings,
         *,
         namespace: Namespace,
         fleet: Fleet,

@@ -9,7 +9,7 @@ from itertools import chain
 
 from google.protobuf.message import Message
 
-from filegrid.config.settings import Grid
+from filegrid.config.settings import GridSettings
 from filegrid.errors import Busy, GridError, InvalidRequest, from_fault, to_fault
 from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.frame_limit import truncate_to_frame
@@ -59,7 +59,7 @@ class FileHandlers:
     def __init__(
         self,
         runtime: Runtime,
-        settings: Grid,
+        settings: GridSettings,
         *,
         namespace: Namespace,
         fleet: Fleet,

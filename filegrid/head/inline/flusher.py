@@ -15,7 +15,7 @@ from itertools import chain
 
 from twisted.logger import Logger
 
-from filegrid.config.settings import Grid
+from filegrid.config.settings import GridSettings
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, Unavailable
 from filegrid.head.servers.chunk_writer import ChunkWriter
 from filegrid.head.servers.internal_session import InternalSession
@@ -78,7 +78,7 @@ class InlineFlusher(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        settings: Grid,
+        settings: GridSettings,
         namespace: NamespaceView,
         writer: ChunkWriter,
         *,

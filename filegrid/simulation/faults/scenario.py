@@ -7,8 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
-from filegrid.config.settings import Chunk as ChunkTiming
-from filegrid.config.settings import ElectionSettings, HealthSettings, RepairSettings
+from filegrid.config.settings import ChunkSettings, ElectionSettings, HealthSettings, RepairSettings
 
 FAULTS = (
     *("kill-head", "crash-head", "pause-head", "isolate-head", "part-heads", "deafen-head"),
@@ -111,7 +110,7 @@ def _draw_timing(rng: random.Random) -> dict[str, Any]:
             silent_seconds=rng.choice((0.7, 1.5, 3.0)),
             stuck_seconds=rng.choice((1.0, 3.0, 6.0)),
         ),
-        "chunk": ChunkTiming(
+        "chunk": ChunkSettings(
             heartbeat_seconds=heartbeat_seconds,
             suspect_seconds=suspect_seconds,
             dead_seconds=suspect_seconds + rng.choice((1.0, 3.0, 8.0)),
