@@ -29,7 +29,7 @@ from benchmarks.random_reads import without_short_circuit
 from benchmarks.small_files import FILE_BYTES, ONE_AT_A_TIME_SHARE, Operation, measure
 from filegrid.client.grid import GridClient
 from filegrid.client.read.content import Content
-from filegrid.client.tree import Report, upload_folder
+from filegrid.client.tree import TransferReport, upload_folder
 from filegrid.errors import GridError
 from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import Figures
@@ -117,7 +117,7 @@ def kinds(
         assert [one async for one in client.listdir(folder)]
 
     async def upload(number: int) -> None:
-        report = Report(expected=_ignored, moved=_ignored, failed=_raised)
+        report = TransferReport(expected=_ignored, moved=_ignored, failed=_raised)
         await upload_folder(
             client,
             source,

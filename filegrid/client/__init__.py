@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from filegrid.client.admin.shares import Share
     from filegrid.client.admin.status import event_text
     from filegrid.client.blocking import Grid, connect
-    from filegrid.client.core.paths import AnyPath, findable, normal, text_of
+    from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path, path_text
     from filegrid.client.core.runner import Runner, Work
     from filegrid.client.core.window import Window
     from filegrid.client.edit.editor import FileEditor

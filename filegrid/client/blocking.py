@@ -13,7 +13,7 @@ from filegrid.client.admin.backup import BackedUp
 from filegrid.client.admin.capacity import Capacity
 from filegrid.client.admin.grants import Grant
 from filegrid.client.admin.shares import WEEK_SECONDS, Share
-from filegrid.client.core.paths import AnyPath, text_of
+from filegrid.client.core.paths import AnyPath, path_text
 from filegrid.client.core.runner import ReactorThread, Runner
 from filegrid.client.file import GridEditor, GridReader, GridWriter
 from filegrid.client.grid import GridClient, Mode
@@ -190,7 +190,7 @@ class Grid:
         upload = self.runner.run(
             lambda: self.client.open_write(path, overwrite=overwrite, **choices)
         )
-        return GridWriter(self.runner, upload, text_of(path), "wb" if overwrite else "xb")
+        return GridWriter(self.runner, upload, path_text(path), "wb" if overwrite else "xb")
 
     def get(
         self, path: AnyPath, target: str | os.PathLike[str] | BinaryIO, *, overwrite: bool = True
@@ -368,7 +368,7 @@ class Grid:
         opened = self.runner.run(lambda: self.client.open(path, mode, replication=replication))
         if isinstance(opened, Content):
             return GridReader(self.runner, opened)
-        return GridWriter(self.runner, opened, text_of(path), mode)
+        return GridWriter(self.runner, opened, path_text(path), mode)
 
     def edit(self, path: AnyPath) -> GridEditor:
         """Open an existing file for reads and writes at any offset, like mode ``r+b``.

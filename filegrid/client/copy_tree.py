@@ -5,26 +5,31 @@ from __future__ import annotations
 from dataclasses import replace
 from functools import partial
 
-from filegrid.client.core.paths import AnyPath, normal
+from filegrid.client.core.paths import AnyPath, normalize_path
 from filegrid.client.core.window import Window
-from filegrid.client.namespace import Names
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.client.stat import Stat
-from filegrid.client.transfer_report import FILES_IN_FLIGHT, Report, one_file, visit_all
-from filegrid.client.write.concat import Joint
+from filegrid.client.transfer_report import (
+    FILES_IN_FLIGHT,
+    TransferReport,
+    transfer_file,
+    visit_all,
+)
+from filegrid.client.write.concat import Concatenation
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import GridError, InvalidRequest, NotAFolder, Unavailable
 from filegrid.protocol.wire.values_pb2 import Attributes, MakeFolder, Node
 
 
 async def copy_folder(
-    client: Names,
+    client: NamespaceOperations,
     source: AnyPath,
     target: AnyPath,
     *,
     overwrite: bool = False,
     replication: int | None = None,
     attributes: Attributes | None = None,
-    report: Report | None = None,
+    report: TransferReport | None = None,
 ) -> None:
     """Copy the folder `source` to `target`. Symbolic links are copied as links.
 
@@ -35,14 +40,14 @@ async def copy_folder(
     :param report: receives each failure while the copy continues. If it is None, the first error is
         raised.
     """
-    report = report or Report(expected=_ignore, moved=_ignore, failed=_fail)
-    source, target = normal(source), normal(target)
+    report = report or TransferReport(expected=_ignore, moved=_ignore, failed=_fail)
+    source, target = normalize_path(source), normalize_path(target)
     if f"{target}/".startswith(f"{source.rstrip('/')}/"):
         raise InvalidRequest("a folder cannot be copied into itself", source)
     top = await client.stat(source)
     if not top.is_folder:
         raise NotAFolder("this is a file, not a folder", source)
-    template = Joint(
+    template = Concatenation(
         context=client.context,
         path=target,
         overwrite=overwrite,
@@ -54,7 +59,7 @@ async def copy_folder(
         await visit_all([top], partial(work.visit, files))
 
 
-async def copy_entry(entry: Stat, target: Joint) -> None:
+async def copy_entry(entry: Stat, target: Concatenation) -> None:
     """Copy a file or link. A link is not followed."""
     if entry.kind != "link":
         await target.copy(entry.path)
@@ -84,7 +89,13 @@ class _TreeCopy:
     :param template: the target folder's path, and the options for every file.
     """
 
-    def __init__(self, client: Names, skip: int, template: Joint, report: Report) -> None:
+    def __init__(
+        self,
+        client: NamespaceOperations,
+        skip: int,
+        template: Concatenation,
+        report: TransferReport,
+    ) -> None:
         self._client = client
         self._skip = skip
         self._template = template
@@ -98,7 +109,7 @@ class _TreeCopy:
                     below.append(entry)
                 else:
                     self._report.expected(entry.size)
-                    await files.add(one_file(partial(self._copy, entry), self._report))
+                    await files.add(transfer_file(partial(self._copy, entry), self._report))
         except Unavailable:
             raise
         except GridError as error:  # the folder was removed, or a file has its target path

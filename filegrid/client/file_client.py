@@ -8,18 +8,18 @@ from functools import partial
 from pathlib import Path
 from typing import Any, BinaryIO, Literal, TypeAlias, overload
 
-from filegrid.client.admin.operations import Supervision
+from filegrid.client.admin.operations import AdminOperations
 from filegrid.client.copy_tree import copy_folder
-from filegrid.client.core.attributes import of_words
-from filegrid.client.core.paths import AnyPath, findable, normal
+from filegrid.client.core.attributes import metadata_attributes
+from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path
 from filegrid.client.edit.editor import FileEditor
-from filegrid.client.local.save_batches import Saves
-from filegrid.client.namespace import Names
+from filegrid.client.local.save_batches import SaveBatcher
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.client.read import download
 from filegrid.client.read.content import Content, open_content
 from filegrid.client.stat import Stat
 from filegrid.client.write.batch_writer import BatchWriter
-from filegrid.client.write.concat import Joint
+from filegrid.client.write.concat import Concatenation
 from filegrid.client.write.upload import StreamUpload
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import GridError, InvalidRequest
@@ -28,7 +28,7 @@ from filegrid.runtime import Bytes, Runtime
 Mode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
 
 
-class FileClient(Names, Supervision):
+class FileClient(NamespaceOperations, AdminOperations):
     """The file operations of :class:`~filegrid.client.GridClient`, on which sync is built."""
 
     @property
@@ -74,14 +74,14 @@ class FileClient(Names, Supervision):
         :raises SourceChanged: if the local file changed during the upload, other than by growing.
             Nothing is published.
         """
-        said = of_words(path, content_type, metadata)
+        attrs = metadata_attributes(path, content_type, metadata)
         writer = self.file_writer(
             path,
             replication=replication,
             overwrite=overwrite,
             moved=moved,
             noted=noted,
-            attributes=said,
+            attributes=attrs,
             if_version=if_version,
         )
         if isinstance(source, (str, os.PathLike)):
@@ -118,12 +118,12 @@ class FileClient(Names, Supervision):
         :raises NoSuchPath: if the parent folder does not exist.
         :raises NoSpace: if the grid is full or a quota would be exceeded.
         """
-        said = of_words(path, content_type, metadata)
+        attrs = metadata_attributes(path, content_type, metadata)
         writer = self.file_writer(
             path,
             replication=replication,
             overwrite=overwrite,
-            attributes=said,
+            attributes=attrs,
             if_version=if_version,
         )
         return await writer.from_bytes(data)
@@ -152,7 +152,10 @@ class FileClient(Names, Supervision):
         """
         writer = self.batch_writer(replication=replication, overwrite=overwrite)
         return await writer.write_all(
-            [(one if isinstance(one, bytes) else Path(one), normal(path)) for one, path in files]
+            [
+                (one if isinstance(one, bytes) else Path(one), normalize_path(path))
+                for one, path in files
+            ]
         )
 
     async def append(self, path: AnyPath, data: Bytes) -> Stat:
@@ -246,7 +249,7 @@ class FileClient(Names, Supervision):
             path,
             replication=replication,
             overwrite=overwrite,
-            attributes=of_words(path, content_type, metadata),
+            attributes=metadata_attributes(path, content_type, metadata),
             if_version=if_version,
             chunk_bytes=chunk_bytes,
         )
@@ -290,7 +293,7 @@ class FileClient(Names, Supervision):
         report = moved or (lambda _: None)
         runtime = self.context.runtime
         if isinstance(target, (str, os.PathLike)):
-            async with Saves(runtime) as saves:
+            async with SaveBatcher(runtime) as saves:
                 await download.to_path(
                     saves, content, Path(target), overwrite=overwrite, moved=report
                 )
@@ -307,7 +310,7 @@ class FileClient(Names, Supervision):
         :raises NoSuchPath: if the file does not exist.
         :raises IsAFolder: if `path` is a folder.
         """
-        return await open_content(self.context, findable(path))
+        return await open_content(self.context, lookup_path(path))
 
     def open_version(self, stat: Stat) -> Content:
         """Open the version that `stat` describes, whatever has happened to its path since.
@@ -352,7 +355,7 @@ class FileClient(Names, Supervision):
         :raises NoSuchPath: if the file does not exist.
         :raises IsAFolder: if `path` is a folder.
         """
-        content = await open_content(self.context, findable(path))
+        content = await open_content(self.context, lookup_path(path))
         return await content.pread(offset, content.stat.size if length is None else length)
 
     async def copy(
@@ -394,16 +397,18 @@ class FileClient(Names, Supervision):
         :raises VersionConflict: if a version condition is not met.
         :raises InvalidRequest: if a version or `completes` is given for a folder.
         """
-        attributes = of_words(target, content_type, metadata)
+        attributes = metadata_attributes(target, content_type, metadata)
         if recursive and (await self.stat(source)).is_folder:
             if if_version is not None or if_target_version is not None:
                 raise InvalidRequest(
                     "a folder copy cannot be conditional on a version",
-                    normal(source),
+                    normalize_path(source),
                     advice="copy its files one by one",
                 )
             if completes:
-                raise InvalidRequest("a folder copy cannot complete an upload", normal(source))
+                raise InvalidRequest(
+                    "a folder copy cannot complete an upload", normalize_path(source)
+                )
             await copy_folder(
                 self,
                 source,
@@ -413,16 +418,16 @@ class FileClient(Names, Supervision):
                 attributes=attributes,
             )
             return await self.stat(target)
-        joint = Joint(
+        concatenation = Concatenation(
             context=self.context,
-            path=normal(target),
+            path=normalize_path(target),
             overwrite=overwrite,
             replication=replication,
             if_version=if_target_version,
             attributes=attributes,
             completes=completes or "",
         )
-        return await joint.copy(normal(source), if_version)
+        return await concatenation.copy(normalize_path(source), if_version)
 
     async def join(
         self,
@@ -458,23 +463,25 @@ class FileClient(Names, Supervision):
             not `if_target_version`.
         :raises InvalidRequest: if `sources` is empty.
         """
-        joint = Joint(
+        concatenation = Concatenation(
             context=self.context,
-            path=normal(target),
+            path=normalize_path(target),
             overwrite=overwrite,
             replication=replication,
             if_version=if_target_version,
-            attributes=of_words(target, content_type, metadata),
+            attributes=metadata_attributes(target, content_type, metadata),
             completes=completes or "",
         )
-        return await joint.join([one if isinstance(one, Stat) else normal(one) for one in sources])
+        return await concatenation.join(
+            [one if isinstance(one, Stat) else normalize_path(one) for one in sources]
+        )
 
     def file_writer(self, path: AnyPath, **options: Any) -> FileWriter:
         """Return a writer for one file, with options that :meth:`put` does not offer.
 
         :param options: the fields of :class:`~filegrid.client.FileWriter`.
         """
-        return FileWriter(context=self.context, path=normal(path), **options)
+        return FileWriter(context=self.context, path=normalize_path(path), **options)
 
     def batch_writer(self, **options: Any) -> BatchWriter:
         """Return a writer for many files, which reports each file as soon as it is stored.

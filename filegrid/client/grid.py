@@ -16,10 +16,10 @@ from filegrid.client.file_client import FileClient
 from filegrid.client.file_client import Mode as Mode
 from filegrid.client.rpc.key_session import KeySession
 from filegrid.client.rpc.session import CLOSE_SECONDS, Session
-from filegrid.client.servers.backoff import Avoided
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.backoff import ServerBackoff
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.servers.digest_cache import DigestCache
-from filegrid.client.servers.proximity import Nearness
+from filegrid.client.servers.proximity import Proximity
 from filegrid.client.servers.short_circuit import ShortCircuit
 from filegrid.config.client import find_client_config, load_client
 from filegrid.config.known_heads import KnownHeads
@@ -69,15 +69,15 @@ class GridClient(FileClient):
         connect_seconds = min(CONNECT_SECONDS, timeout_seconds)
         pool = DataPool(runtime, lambda: hello_of(identity), connect_seconds)
         digests = DigestCache()
-        self.context = Context(
+        self.context = ClientContext(
             runtime=runtime,
             session=Session(runtime, identity, heads, timeout_seconds, elapsed_seconds),
             pool=pool,
             digests=digests,
-            nearness=Nearness(runtime.clock, rack),
+            nearness=Proximity(runtime.clock, rack),
             short_circuit=ShortCircuit(runtime, pool, digests),
-            unreadable=Avoided(runtime.clock),
-            unwritable=Avoided(runtime.clock),
+            unreadable=ServerBackoff(runtime.clock),
+            unwritable=ServerBackoff(runtime.clock),
         )
         self.accounts = Accounts(self.context.session)
         self.certificate_expires_at: datetime | None = None
@@ -86,7 +86,7 @@ class GridClient(FileClient):
         self.context.session.start()
 
     @property
-    def access(self) -> Context:
+    def access(self) -> ClientContext:
         """The earlier name of :attr:`context`."""
         return self.context
 

@@ -8,10 +8,10 @@ from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from twisted.internet.defer import Deferred
 
 from filegrid.client.core.attributes import updated
-from filegrid.client.core.paths import AnyPath, findable, normal, text_of
+from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path, path_text
 from filegrid.client.read.content import Content, look_up
-from filegrid.client.rpc.feature_gates import need, version_wanted
-from filegrid.client.servers.context import Context
+from filegrid.client.rpc.feature_gates import version_condition, wait_for_level
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import KeyPage, Stat, Trashed
 from filegrid.client.walk import Walk
 from filegrid.client.watch import Change, Watch
@@ -30,10 +30,10 @@ MAX_ATTRIBUTE_ATTEMPTS = 5
 """How often `set_attributes` rereads a path that other clients keep changing."""
 
 
-class Names:
+class NamespaceOperations:
     """The metadata operations of :class:`~filegrid.client.GridClient`."""
 
-    context: Context
+    context: ClientContext
 
     async def stat(self, path: AnyPath) -> Stat:
         """Return the :class:`Stat` of a file, link or folder.
@@ -41,7 +41,7 @@ class Names:
         :param path: the grid path to look up.
         :raises NoSuchPath: if the path does not exist.
         """
-        return await look_up(self.context, findable(path))
+        return await look_up(self.context, lookup_path(path))
 
     async def listdir(self, path: AnyPath = "/") -> AsyncGenerator[Stat, None]:
         """Yield the :class:`Stat` of each entry in a folder, in the byte order of the names.
@@ -79,7 +79,7 @@ class Names:
         :returns: the entries, and the `after` value for the next page, or None after the last page.
         :raises NoSuchPath, NotAFolder: if `path` is not a folder.
         """
-        request = head_pb2.List(path=findable(path), after=after, limit=limit or LIST_PAGE)
+        request = head_pb2.List(path=lookup_path(path), after=after, limit=limit or LIST_PAGE)
         listing = await self.context.session.call(request, head_pb2.Listing)
         page = [Stat.from_wire(node) for node in listing.nodes]
         return page, page[-1].name if listing.more and page else None
@@ -99,7 +99,7 @@ class Names:
         :raises NoSuchPath, NotAFolder: if `path` is not a folder.
         """
         request = head_pb2.List(
-            path=findable(path), after=after, with_chunks=True, knows_parts=True, takes_data=True
+            path=lookup_path(path), after=after, with_chunks=True, knows_parts=True, takes_data=True
         )
         listing = await self.context.session.call(request, head_pb2.Listing)
         contents = []
@@ -135,7 +135,7 @@ class Names:
         :returns: a :class:`KeyPage`.
         """
         request = head_pb2.ListKeys(
-            prefix=text_of(prefix),
+            prefix=path_text(prefix),
             after=after,
             delimiter=delimiter,
             limit=limit,
@@ -168,7 +168,7 @@ class Names:
 
         :raises NoSuchPath, NotAFolder: if `path` is not a folder.
         """
-        request = head_pb2.List(path=findable(path), limit=1)
+        request = head_pb2.List(path=lookup_path(path), limit=1)
         return not (await self.context.session.call(request, head_pb2.Listing)).in_part
 
     async def mkdir(
@@ -183,7 +183,9 @@ class Names:
         :raises AlreadyExists: if the path exists, unless it is a folder and `parents` is true.
         :raises NoSuchPath: if the parent does not exist and `parents` is false.
         """
-        request = values_pb2.MakeFolder(path=normal(path), parents=parents, attributes=attributes)
+        request = values_pb2.MakeFolder(
+            path=normalize_path(path), parents=parents, attributes=attributes
+        )
         return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
 
     async def symlink(self, target: AnyPath, path: AnyPath, *, overwrite: bool = False) -> Stat:
@@ -196,10 +198,10 @@ class Names:
         :raises AlreadyExists: if `path` exists and `overwrite` is false.
         :raises UnsupportedVersion: if a head runs a release without links.
         """
-        path, link = normal(path), os.fsencode(text_of(target))
+        path, link = normalize_path(path), os.fsencode(path_text(target))
         if not link:
             raise InvalidRequest("the target of a link must not be empty", path)
-        await need(self.context.session, Level.ATTRIBUTES)
+        await wait_for_level(self.context.session, Level.ATTRIBUTES)
         writer = FileWriter(
             context=self.context, path=path, overwrite=overwrite, attributes=Attributes(link=link)
         )
@@ -270,13 +272,17 @@ class Names:
         :raises NoSuchPath: if `source` does not exist.
         :raises VersionConflict: if a version condition is not met.
         """
-        session, source, target = self.context.session, normal(source), normal(target)
+        session, source, target = (
+            self.context.session,
+            normalize_path(source),
+            normalize_path(target),
+        )
         request = values_pb2.Rename(
             source=source,
             target=target,
             replace=overwrite,
-            if_version=await version_wanted(session, if_version, source),
-            if_target_version=await version_wanted(session, if_target_version, target),
+            if_version=await version_condition(session, if_version, source),
+            if_target_version=await version_condition(session, if_target_version, target),
         )
         return Stat.from_wire(await session.change(request, values_pb2.Node))
 
@@ -307,10 +313,10 @@ class Names:
         :raises FolderNotEmpty: if the folder has entries and `recursive` is false.
         :raises VersionConflict: if the version is not `if_version`.
         """
-        session, path = self.context.session, normal(path)
-        wanted = await version_wanted(session, if_version, path)
+        session, path = self.context.session, normalize_path(path)
+        wanted = await version_condition(session, if_version, path)
         if if_no_files or if_plain:
-            await need(session, Level.RIGHTS)
+            await wait_for_level(session, Level.RIGHTS)
         request = values_pb2.Remove(
             path=path,
             recursive=recursive,
@@ -336,7 +342,7 @@ class Names:
         :returns: a :class:`Watch` that yields :class:`Change` objects.
         :raises HistoryGone: during iteration, if changes after `since` are no longer retained.
         """
-        return Watch(self.context.session, findable(path), since, follow=follow)
+        return Watch(self.context.session, lookup_path(path), since, follow=follow)
 
     async def history(self, path: AnyPath = "", who: str = "") -> AsyncGenerator[Change, None]:
         """Yield the retained audit log as :class:`Change` objects, oldest first.
@@ -347,7 +353,7 @@ class Names:
         :param who: include only changes made with the certificate or access key of this name.
         """
         request = GetHistory(
-            path=findable(path) if path else "", after=0, as_kept=True, who=who, with_grid=True
+            path=lookup_path(path) if path else "", after=0, as_kept=True, who=who, with_grid=True
         )
         more = True
         while more:
@@ -379,7 +385,7 @@ class Names:
             exist.
         :raises AlreadyExists: if the path exists.
         """
-        path = normal(target) if target else ""
+        path = normalize_path(target) if target else ""
         request = values_pb2.RestoreTrash(trash_id=trash_id, target=path)
         return Stat.from_wire(await self.context.session.change(request, values_pb2.Node))
 

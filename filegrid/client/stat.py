@@ -92,19 +92,19 @@ class Stat(NamedTuple):
         )
         if not node.HasField("attributes"):
             return cls(node.path, kind, *found)
-        said = node.attributes
-        link = said.link
+        attrs = node.attributes
+        link = attrs.link
         return cls(
             node.path,
             "link" if link else kind,
             *found,
-            said.mode if said.HasField("mode") else None,
-            said.modified_ns if said.HasField("modified_ns") else None,
+            attrs.mode if attrs.HasField("mode") else None,
+            attrs.modified_ns if attrs.HasField("modified_ns") else None,
             os.fsdecode(link) if link else "",
-            said.content_type,
-            dict(said.metadata) if said.metadata else NO_METADATA,
-            said.md5.hex(),
-            said.changed_ns if said.HasField("changed_ns") else None,
+            attrs.content_type,
+            dict(attrs.metadata) if attrs.metadata else NO_METADATA,
+            attrs.md5.hex(),
+            attrs.changed_ns if attrs.HasField("changed_ns") else None,
         )
 
     def document(self) -> dict[str, Any]:

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from twisted.internet.defer import Deferred
 
 from filegrid.client.core.window import Window
-from filegrid.client.namespace import Names
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.errors import (
     TO_REPLACE,
     AlreadyExists,
@@ -44,7 +44,7 @@ class Usage:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Report:
+class TransferReport:
     """The progress callbacks of a transfer.
 
     :ivar expected: called with the size of each file that is found.
@@ -94,8 +94,10 @@ async def visit_all(
         level = below
 
 
-async def one_file(
-    work: Callable[[], Coroutine[Deferred[Any], Any, object]], report: Report, path: str = ""
+async def transfer_file(
+    work: Callable[[], Coroutine[Deferred[Any], Any, object]],
+    report: TransferReport,
+    path: str = "",
 ) -> None:
     """Transfer one file and report its error, but raise if the whole grid is unavailable.
 
@@ -113,17 +115,17 @@ async def one_file(
 
 @asynccontextmanager
 async def counting(
-    report: Report, count: Callable[[], Coroutine[Deferred[Any], Any, Usage]]
+    report: TransferReport, count: Callable[[], Coroutine[Deferred[Any], Any, Usage]]
 ) -> AsyncIterator[None]:
     """Count the totals in the background during a transfer, if the report asks for them."""
-    tell = report.counted
-    if tell is None:
+    on_counted = report.counted
+    if on_counted is None:
         yield
         return
 
     async def work() -> None:
         with suppress(GridError):  # the transfer meets the same error and reports it
-            tell(await count())
+            on_counted(await count())
 
     tasks = Tasks("counting files")
     tasks.begin(work())
@@ -139,7 +141,7 @@ def differs(path: str) -> AlreadyExists:
     return AlreadyExists("already exists with different content", path, advice=TO_REPLACE)
 
 
-async def usage(client: Names, path: str) -> Usage:
+async def usage(client: NamespaceOperations, path: str) -> Usage:
     """Count the files, folders and bytes at and below `path`."""
     top = await client.stat(path)
     if not top.is_folder:

@@ -73,10 +73,10 @@ def _known_key(grid: LocalGrid) -> tuple[str, str] | None:
 
 
 async def _make_key(operator: GridClient) -> Key:
-    from filegrid.client.rpc.feature_gates import need
+    from filegrid.client.rpc.feature_gates import wait_for_level
     from filegrid.levels import Level
 
-    await need(operator.access.session, Level.RIGHTS)  # a new grid reaches it soon
+    await wait_for_level(operator.access.session, Level.RIGHTS)  # a new grid reaches it soon
     try:
         return await operator.accounts.add_key(KEY_NAME)
     except AlreadyExists:  # the key exists, but its secret was lost

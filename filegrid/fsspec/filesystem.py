@@ -14,7 +14,7 @@ from fsspec.core import get_compression
 from fsspec.implementations.local import LocalFileSystem
 from fsspec.utils import isfilelike
 
-from filegrid.client import AnyPath, Grid, GridWriter, text_of
+from filegrid.client import AnyPath, Grid, GridWriter, path_text
 from filegrid.config.client import find_client_config, load_client
 from filegrid.errors import GridError, IsAFolder
 from filegrid.fsspec import options
@@ -165,7 +165,7 @@ class GridFileSystem(Names):
 
     def pipe(self, path: Any, value: Any = None, mode: str = "overwrite", **choices: Any) -> None:
         choices = options.select(options.with_mode(mode, choices), options.WRITE)
-        values = path if isinstance(path, dict) else {text_of(path): value}
+        values = path if isinstance(path, dict) else {path_text(path): value}
         if not self._intrans:
             self._run(
                 lambda: do_all(partial(self._write, *one, **choices) for one in values.items())

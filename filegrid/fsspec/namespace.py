@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from fsspec.spec import AbstractFileSystem
 
-from filegrid.client import AnyPath, Grid, Stat, Work, text_of
+from filegrid.client import AnyPath, Grid, Stat, Work, path_text
 from filegrid.errors import InvalidPath, NoSuchPath, NotAFolder, Unavailable
 from filegrid.fsspec import options
 from filegrid.fsspec.moves import move_all, rename, with_contents
@@ -34,7 +34,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
     def _strip_protocol(cls, path: Any) -> Any:
         if isinstance(path, list):
             return [cls._strip_protocol(one) for one in path]
-        stripped = super()._strip_protocol(text_of(path))
+        stripped = super()._strip_protocol(path_text(path))
         return stripped if stripped.startswith("/") else f"/{stripped}"
 
     def _run(self, work: Work[T]) -> T:
@@ -73,7 +73,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         return dict(sorted(infos.items())) if detail else sorted(infos)
 
     def glob(self, path: Any, maxdepth: int | None = None, **kwargs: Any) -> Any:
-        return super().glob(text_of(path), maxdepth, **kwargs)
+        return super().glob(path_text(path), maxdepth, **kwargs)
 
     def expand_path(
         self,

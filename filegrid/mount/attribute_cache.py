@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable
 
 from twisted.logger import Logger
 
-from filegrid.client import NANOSECONDS, Change, GridClient, Stat, findable
+from filegrid.client import NANOSECONDS, Change, GridClient, Stat, lookup_path
 from filegrid.errors import Cancelled, GridError, HistoryGone, NoSuchPath, NotAFolder
 from filegrid.lru import LruCache
 from filegrid.net.tasks import Tasks
@@ -69,7 +69,7 @@ class Known:
         if path in self._stats:
             return self._stats.peek(path)
         if self._is_missing(path):
-            findable(path)  # or it says what is wrong with it, as the grid would
+            lookup_path(path)  # or it says what is wrong with it, as the grid would
             return None
         drops = self._drops
         found: Stat | None

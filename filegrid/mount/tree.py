@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable
 from functools import partial
 
-from filegrid.client import NANOSECONDS, Attributes, Capacity, Change, GridClient, Stat, findable
+from filegrid.client import NANOSECONDS, Attributes, Capacity, Change, GridClient, Stat, lookup_path
 from filegrid.errors import (
     AlreadyExists,
     FolderNotEmpty,
@@ -44,7 +44,7 @@ class Tree:
 
     def __init__(self, client: GridClient, top: str = "/") -> None:
         self._client = client
-        self._top = findable(top).rstrip("/")
+        self._top = lookup_path(top).rstrip("/")
         self.changed: Callable[..., None] = lambda path, *, replaced=False: None
         self._known = Known(client, self._top or "/", self._told)
         self._ahead = Ahead()

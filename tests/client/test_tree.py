@@ -12,7 +12,7 @@ from typing import Any
 from filegrid.client import namespace
 from filegrid.client.local.target import LocalTarget
 from filegrid.client.transfer_report import Usage
-from filegrid.client.tree import Report, download_folder, upload_folder, upload_into, usage
+from filegrid.client.tree import TransferReport, download_folder, upload_folder, upload_into, usage
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -38,7 +38,7 @@ class TreeCase(GridCase):
         self.failed: list[GridError] = []
         self.kept = 0
         self.noted: list[str] = []
-        self.report = Report(
+        self.report = TransferReport(
             expected=self.expect,
             moved=self.move,
             failed=self.failed.append,

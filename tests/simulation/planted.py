@@ -24,12 +24,12 @@ from filegrid.chunk.volumes import Volumes
 from filegrid.client.read.content import Content
 from filegrid.client.read.hedging import Hedges
 from filegrid.client.rpc import session_state
-from filegrid.client.rpc.heads import Heads
+from filegrid.client.rpc.heads import HeadLinks
 from filegrid.client.rpc.lookups import OPEN_CHUNKS
 from filegrid.client.rpc.session import Session
 from filegrid.client.servers import read_batches
 from filegrid.client.stat import Stat
-from filegrid.client.write.batch_delivery import Delivery
+from filegrid.client.write.batch_delivery import BatchDelivery
 from filegrid.client.write.pipeline import Pipeline
 from filegrid.election.bully import Bully
 from filegrid.election.messages import Answer
@@ -227,7 +227,7 @@ def _silence_not_noticed(patch: Patch) -> None:
 
 def _clients_ask_one_head(patch: Patch) -> None:
     """They stay with one that leads no more."""
-    patch(Heads, "learn", lambda heads, address, error: None)
+    patch(HeadLinks, "learn", lambda heads, address, error: None)
 
 
 def _unasked_votes(patch: Patch) -> None:
@@ -451,7 +451,7 @@ def _no_second_requests(patch: Patch) -> None:
 
 def _late_servers_waited_for(patch: Patch) -> None:
     """Small files wait for every server of theirs until it has failed."""
-    patch(Delivery, "_late", lambda _: None)
+    patch(BatchDelivery, "_late", lambda _: None)
 
 
 def _writers_not_discarded(patch: Patch) -> None:

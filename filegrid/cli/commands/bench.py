@@ -28,9 +28,9 @@ def bench(mib: int, reads: int, files: int, in_flight: int, as_json: bool) -> No
     works in a folder named /.bench-..., which it removes afterwards. The local copy of the large
     file is kept in TMPDIR.
     """
-    from filegrid.client.tools.bench import Amount, Bench
+    from filegrid.client.tools.bench import Bench, BenchSize
 
-    amount = Amount(mib=mib, reads=reads, files=files, in_flight=in_flight)
+    amount = BenchSize(mib=mib, reads=reads, files=files, in_flight=in_flight)
     with open_grid() as grid:
         measurement = Bench(grid.client, amount, (lambda *_: None) if as_json else show)
         figures = grid.runner.run(measurement.run)

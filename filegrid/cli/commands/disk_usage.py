@@ -12,7 +12,7 @@ from filegrid.cli.common.output import counted, human_bytes, print_json, shown
 
 if TYPE_CHECKING:
     from filegrid.client.grid import GridClient
-    from filegrid.client.tools.disk_usage import Weighed
+    from filegrid.client.tools.disk_usage import EntryUsage
 
 _BYTES = ("capacity_bytes", "chunk_bytes", "other_bytes", "free_bytes")
 
@@ -115,9 +115,9 @@ def du(path: str, depth: int, human: bool, as_json: bool) -> None:
     print_json(document)
 
 
-async def _entries(client: GridClient, path: str, depth: int) -> list[Weighed]:
-    from filegrid.client.tools.disk_usage import weigh
+async def _entries(client: GridClient, path: str, depth: int) -> list[EntryUsage]:
+    from filegrid.client.tools.disk_usage import walk_usage
 
     if not depth or not (await client.stat(path)).is_folder:
         return []
-    return [one async for one in weigh(client, path, depth)]
+    return [one async for one in walk_usage(client, path, depth)]

@@ -218,7 +218,7 @@ def fsck(ctx: click.Context, path: str, verify: bool, as_json: bool) -> None:
     The exit code is 0 if there are no problems, 6 if data is missing or corrupt, and 1 if replicas
     are too few or unreachable.
     """
-    from filegrid.client.tools.fsck import Checker
+    from filegrid.client.tools.fsck import Fsck
 
     findings: list[Finding] = []
 
@@ -228,7 +228,7 @@ def fsck(ctx: click.Context, path: str, verify: bool, as_json: bool) -> None:
             click.echo(finding_line(finding))
 
     with open_grid() as grid:
-        checker = Checker(grid.client, found)
+        checker = Fsck(grid.client, found)
         grid.runner.run(lambda: checker.verify(path) if verify else checker.ask(path))
     summary = checker.summary
     ok = not findings and not summary.incomplete
@@ -253,14 +253,14 @@ def finding_line(finding: Finding) -> str:
 
 
 def fsck_document(summary: Summary, findings: list[Finding], ok: bool) -> dict[str, Any]:
-    from filegrid.client.tools.fsck import Trouble
+    from filegrid.client.tools.fsck import ChunkProblem
 
     document: dict[str, Any] = {
         "checked_files": summary.files,
         "checked_chunks": summary.chunks,
         "checked_replicas": summary.replicas,
     }
-    for trouble in Trouble:
+    for trouble in ChunkProblem:
         document[trouble.value] = [one.document() for one in findings if one.trouble is trouble]
     return {**document, "ok": ok}
 
@@ -278,7 +278,7 @@ def show_summary(summary: Summary, ok: bool, verify: bool) -> None:
 
 
 def fsck_code(summary: Summary) -> int:
-    from filegrid.client.tools.fsck import Trouble
+    from filegrid.client.tools.fsck import ChunkProblem
 
-    lost = summary.troubles.keys() & {Trouble.CORRUPT, Trouble.MISSING}
+    lost = summary.troubles.keys() & {ChunkProblem.CORRUPT, ChunkProblem.MISSING}
     return IntegrityError.exit_code if lost else DAMAGED

@@ -34,7 +34,7 @@ def start_notices(grid: Grid) -> None:
 
 async def explain_wait(client: GridClient) -> None:
     """After a short delay, print why the grid is not answering, if it is not."""
-    from filegrid.client.core.retry import Patience
+    from filegrid.client.core.retry import RetryBudget
     from filegrid.protocol.wire import head_pb2
 
     runtime, session = client.access.runtime, client.access.session
@@ -42,7 +42,7 @@ async def explain_wait(client: GridClient) -> None:
     trouble: GridError | None = session.out_of_reach()
     if trouble is None and not session.is_closed:
         status = await session.call(
-            head_pb2.GetStatus(), head_pb2.Status, Patience(runtime, SILENT_SECONDS)
+            head_pb2.GetStatus(), head_pb2.Status, RetryBudget(runtime, SILENT_SECONDS)
         )
         if not status.leader:
             trouble = Unavailable("no leader has been elected yet")

@@ -14,7 +14,7 @@ from filegrid.cli.common.connection import Failures
 from filegrid.cli.common.output import human_bytes, note, shown
 
 if TYPE_CHECKING:
-    from filegrid.client.tree import Report, Usage
+    from filegrid.client.tree import TransferReport, Usage
 
 SPEED_SECONDS = 10.0
 """The window for the average speed. A shorter one makes the estimate jump with each large file."""
@@ -89,19 +89,19 @@ class ProgressCounter:
 @contextmanager
 def progress(
     title: str, *, fail_on_skipped: bool = True, is_typed: bool = False
-) -> Iterator[Report]:
+) -> Iterator[TransferReport]:
     """Show a transfer's progress on a terminal, then exit with the code of its first failure, if
     any.
 
     :param fail_on_skipped: whether a skipped file counts as a failure.
     :param is_typed: whether the data is being typed on the same terminal.
     """
-    from filegrid.client.tree import Report
+    from filegrid.client.tree import TransferReport
 
     failures = Failures()
     tally = ProgressCounter()
     is_shown = sys.stderr.isatty() and not is_typed
-    report = Report(
+    report = TransferReport(
         expected=tally.expected,
         moved=tally.moved,
         kept=tally.kept,

@@ -1,4 +1,4 @@
-"""Who may speak to the grid: certificates that were revoked, and keys."""
+"""Revoke certificates and manage access keys."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from filegrid.protocol.wire.frame_pb2 import Done
 
 
 class Revoked(NamedTuple):
-    """What became of a revocation.
+    """The result of a revocation.
 
-    :ivar until: certificates of the name that are valid from this second since 1970 on, or from
-        earlier, open nothing any more.
-    :ivar was_seen: whether somebody of this name has been at the grid, as far as it remembers.
+    :ivar until: certificates of the name whose validity starts at or before this time, in seconds
+        since 1970, are revoked.
+    :ivar was_seen: whether the grid has a record of a connection under this name.
     """
 
     until: int
@@ -23,10 +23,11 @@ class Revoked(NamedTuple):
 
 
 class ListedKey(NamedTuple):
-    """A key, as everybody but its holder sees it.
+    """An access key as it is listed, without its secret.
 
-    :ivar made: seconds since 1970; :ivar used: the hour of its last use, likewise, or None.
-    :ivar has_secret: false after the grid was restored from a backup, until it is renewed.
+    :ivar made: the creation time, in seconds since 1970.
+    :ivar used: the hour of its last use, in seconds since 1970, or None.
+    :ivar has_secret: false after the grid was restored from a backup, until the key is renewed.
     """
 
     name: str
@@ -37,29 +38,32 @@ class ListedKey(NamedTuple):
 
 
 class Accounts:
-    """Of one client, which needs an operator's certificate for all but :meth:`signing_key`."""
+    """The account operations of a client. All but :meth:`signing_key` require an operator."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
 
     async def revoke(self, name: str, *, until: int = 0, lose_server: bool = False) -> Revoked:
-        """Let no certificate of this name open anything any more; one that is issued later does.
+        """Revoke all existing certificates of a name. Certificates issued later are valid.
 
-        :param until: where it is known, from when the newest of them is valid.
-        :param lose_server: also of a chunk server that may hold what no other has.
-        :raises InvalidRequest: where the grid could not go on without it; it says what to do first.
-        :raises NotPermitted: where our own certificate is not an operator's.
+        :param name: the name in the certificates.
+        :param until: the start of validity of the newest one, in seconds since 1970, if known.
+        :param lose_server: revoke a chunk server even if it may hold the only replica of a chunk.
+        :returns: a :class:`Revoked`.
+        :raises InvalidRequest: if the grid depends on the node; the error says what to do first.
+        :raises NotPermitted: if the caller is not an operator.
         """
         request = wire.Revoke(name=name, until=until, lose_server=lose_server)
         answer = await self._session.change(request, wire.Revoked)
         return Revoked(until=answer.revocation.until, was_seen=answer.was_seen)
 
     async def add_key(self, name: str, *, renew: bool = False) -> Key:
-        """Make a key. Its secret is told this once.
+        """Create an access key and return it. Its secret cannot be retrieved again later.
 
-        :param renew: in place of the one that `name` has, which opens nothing any more.
-        :raises AlreadyExists: where `name` has one, and it is not to be renewed.
-        :raises NoSuchPath: where it is to be renewed, and there is none.
+        :param name: the name to which permissions are granted.
+        :param renew: replace the name's existing key, which stops working.
+        :raises AlreadyExists: if `name` has a key and `renew` is false.
+        :raises NoSuchPath: if `name` has no key and `renew` is true.
         """
         key = make_key(name)
         request = wire.AddKey(
@@ -69,11 +73,14 @@ class Accounts:
         return key
 
     async def remove_key(self, name: str) -> None:
-        """:raises NoSuchPath: where `name` has no key."""
+        """Remove the access key of `name`.
+
+        :raises NoSuchPath: if `name` has no key.
+        """
         await self._session.change(wire.RemoveKey(name=name), Done)
 
     async def keys(self) -> list[ListedKey]:
-        """All keys, in the order of their names."""
+        """Return all access keys, sorted by name."""
         found = await self._session.call(wire.ListAccessKeys(), wire.AccessKeys)
         return [
             ListedKey(
@@ -89,13 +96,13 @@ class Accounts:
     async def signing_key(
         self, access_key: str, date: str, region: str, service: str = "s3"
     ) -> tuple[str, bytes]:
-        """For gateways: the key's name, and what its requests of a day are signed with
-        (:func:`filegrid.auth.access_keys.signing_key`).
+        """Return an access key's name and its request signing key for one day, for gateways.
 
-        A removed key has none. So keep it for a few seconds at most.
+        Cache the result for a few seconds at most, because the key may be removed. See
+        :func:`filegrid.auth.access_keys.signing_key`.
 
         :param date: ``YYYYMMDD``, from 8 days ago to tomorrow.
-        :raises NotPermitted: where there is no such key, or not any more.
+        :raises NotPermitted: if there is no such key.
         """
         request = wire.GetSigningKey(
             access_key=access_key, date=date, region=region, service=service

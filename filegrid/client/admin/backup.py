@@ -1,4 +1,4 @@
-"""A copy of the grid's metadata into a file of this machine."""
+"""Download a backup of the grid's metadata to a local file."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client.local.target import LocalTarget
 from filegrid.client.read.download import open_for
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.errors import GridError, InvalidRequest, VersionConflict
 from filegrid.protocol.wire import backup_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.storage.backup_file import Verifier
 
 PIECE_BYTES = 256 * 1024
-"""More than a head gives in one answer would be asked for in vain."""
+"""The size of each read, which is the most that a head returns in one reply."""
 
-LOOK_SECONDS = 0.2
-"""Between two looks whether the head has made its copy: some seconds for ten million files."""
+POLL_SECONDS = 0.2
+"""The polling interval while the head takes its snapshot: a few seconds for ten million files."""
 
 PIECES_IN_FLIGHT = 4
-"""Asked for ahead, so that the way to the head and back does not count for each."""
+"""The number of pipelined reads, which hides the round trip time."""
 
 MAX_TRIES = 3
-"""A copy is lost with the lead of the head that made it; then another head makes one."""
+"""The most attempts. A snapshot is lost if leadership changes, and the new leader takes another."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackedUp:
-    """What a backup holds.
+    """The description of a metadata backup.
 
-    :ivar made: seconds since 1970.
-    :ivar size: of the backup's own file, in bytes.
+    :ivar made: the time of the snapshot, in seconds since 1970.
+    :ivar size: the size of the backup file in bytes.
     """
 
     path: str
@@ -51,10 +51,10 @@ class BackedUp:
     size: int
 
 
-async def back_up(context: Context, path: Path) -> BackedUp:
-    """Fetch a backup into the file `path`, which appears whole and checked or not at all.
+async def back_up(context: ClientContext, path: Path) -> BackedUp:
+    """Download a backup to `path`. The file appears atomically, after verification.
 
-    :raises GridError: why it could not be; an old file of that name is as it was.
+    :raises GridError: if the backup fails. An existing file is left unchanged.
     """
     for left in reversed(range(MAX_TRIES)):
         target = await _open(context, path)
@@ -68,15 +68,17 @@ async def back_up(context: Context, path: Path) -> BackedUp:
     raise AssertionError("the last try returns or raises")
 
 
-async def _open(context: Context, path: Path) -> LocalTarget:
+async def _open(context: ClientContext, path: Path) -> LocalTarget:
     target = await open_for(context.runtime, path, overwrite=True)
     if not isinstance(target, LocalTarget):
         target.close()
-        raise InvalidRequest("a backup is checked before it has its name: give a file", str(path))
+        raise InvalidRequest(
+            "a backup must be written to a regular file so that it can be verified first", str(path)
+        )
     return target
 
 
-async def _fetch(context: Context, target: LocalTarget, path: Path) -> BackedUp:
+async def _fetch(context: ClientContext, target: LocalTarget, path: Path) -> BackedUp:
     session, threads = context.session, context.runtime.threads
     begun = await session.call(wire.BeginBackup(), wire.BackupBegun)
     verifier, offset = Verifier(str(path)), 0
@@ -88,7 +90,7 @@ async def _fetch(context: Context, target: LocalTarget, path: Path) -> BackedUp:
         header = verifier.end()
         await threads.run(target.publish)
     finally:
-        with suppress(GridError):  # it expires by itself
+        with suppress(GridError):  # the snapshot expires on its own
             await session.call(wire.EndBackup(backup=begun.backup), Done)
     return BackedUp(
         path=str(path),
@@ -104,15 +106,15 @@ async def _fetch(context: Context, target: LocalTarget, path: Path) -> BackedUp:
     )
 
 
-async def _pieces(context: Context, backup: int) -> AsyncIterator[bytes]:
-    """All of it in order, some pieces asked for ahead."""
+async def _pieces(context: ClientContext, backup: int) -> AsyncIterator[bytes]:
+    """Yield the backup's data in order, with pipelined reads."""
 
     def ask(offset: int) -> Deferred[wire.BackupPiece]:
         request = wire.ReadBackup(backup=backup, offset=offset, length=PIECE_BYTES)
         return Deferred.fromCoroutine(context.session.call(request, wire.BackupPiece))
 
     while not (first := await ask(0)).length:
-        await context.runtime.sleep(LOOK_SECONDS)
+        await context.runtime.sleep(POLL_SECONDS)
     yield first.data
     ahead: deque[Deferred[wire.BackupPiece]] = deque()
     asked = len(first.data)

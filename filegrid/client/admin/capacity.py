@@ -8,8 +8,8 @@ from typing import NamedTuple
 from filegrid.client.stat import FolderPolicy
 from filegrid.protocol.wire.head_pb2 import ServerStatus
 
-GONE = frozenset({"dead", "drained"})
-"""Servers of which nobody can use the room."""
+UNUSABLE_STATES = frozenset({"dead", "drained"})
+"""The states of servers whose space does not count."""
 
 
 class Capacity(NamedTuple):
@@ -24,17 +24,17 @@ class Capacity(NamedTuple):
 def capacity_of(
     path: str, replication: int, servers: Sequence[ServerStatus], policies: Sequence[FolderPolicy]
 ) -> Capacity:
-    """The disks hold each byte as often as the folder wants; a quota may allow less of it.
+    """Return a folder's capacity: disk space divided by replication, capped by any quotas.
 
-    :param replication: where no folder says another.
+    :param replication: the default, which applies if no folder policy sets another.
     """
     above = [one for one in policies if f"{path}/".startswith(f"{one.path.rstrip('/')}/")]
     above.sort(key=lambda one: len(one.path))
     for one in above:
         replication = one.replication or replication
-    there = [one for one in servers if one.state not in GONE]
-    size = sum(one.capacity_bytes for one in there) // replication
-    free = sum(one.free_bytes for one in there) // replication
+    usable = [one for one in servers if one.state not in UNUSABLE_STATES]
+    size = sum(one.capacity_bytes for one in usable) // replication
+    free = sum(one.free_bytes for one in usable) // replication
     files = free_files = None
     for one in above:
         if one.quota_bytes is not None and (left := one.quota_bytes - one.used_bytes) < free:

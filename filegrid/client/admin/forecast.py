@@ -1,4 +1,4 @@
-"""What if some chunk servers were down: the answers of the head, put together."""
+"""Forecast the effect of losing chunk servers, by merging the leader's paged replies."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ _COUNTS = (
     "copy_bytes",
     "critical_bytes",
 )
-"""Each page has its own; of the rest the last page says how it is."""
+"""The fields that are summed over the pages. The others are taken from the last page."""
 
 
 async def forecast(session: Session, targets: Sequence[str]) -> dict[str, Any]:
-    """As `filegrid whatif --json` prints it.
+    """Return the forecast as `filegrid whatif --json` prints it.
 
-    :raises InvalidRequest: where a target means nobody.
+    :raises InvalidRequest: if a target matches no server.
     """
-    whole = wire.Forecast()
+    total = wire.Forecast()
     files: dict[bytes, wire.AffectedFile] = {}
     async for page in _pages(session, targets):
-        _add(page, whole, files)
-    return _document(whole, sorted(files.values(), key=lambda one: (one.path, one.content_id)))
+        _add(page, total, files)
+    return _document(total, sorted(files.values(), key=lambda one: (one.path, one.content_id)))
 
 
 async def _pages(session: Session, targets: Sequence[str]) -> AsyncIterator[wire.Forecast]:
@@ -40,10 +40,10 @@ async def _pages(session: Session, targets: Sequence[str]) -> AsyncIterator[wire
         after, more = page.next, bool(page.next)
 
 
-def _add(page: wire.Forecast, whole: wire.Forecast, files: dict[bytes, wire.AffectedFile]) -> None:
-    sums = {name: getattr(whole, name) + getattr(page, name) for name in _COUNTS}
-    sums["most_wanted"] = max(whole.most_wanted, page.most_wanted)
-    incomplete = whole.locations_incomplete or page.locations_incomplete
+def _add(page: wire.Forecast, total: wire.Forecast, files: dict[bytes, wire.AffectedFile]) -> None:
+    sums = {name: getattr(total, name) + getattr(page, name) for name in _COUNTS}
+    sums["most_wanted"] = max(total.most_wanted, page.most_wanted)
+    incomplete = total.locations_incomplete or page.locations_incomplete
     for more in page.files:
         file = files.setdefault(more.content_id, wire.AffectedFile(path=more.path))
         file.content_id = more.content_id
@@ -51,40 +51,40 @@ def _add(page: wire.Forecast, whole: wire.Forecast, files: dict[bytes, wire.Affe
         file.single_chunks += more.single_chunks
         file.unwritable = more.unwritable
     page.ClearField("files")
-    whole.CopyFrom(page)
+    total.CopyFrom(page)
     for name, value in sums.items():
-        setattr(whole, name, value)
-    whole.locations_incomplete = incomplete
+        setattr(total, name, value)
+    total.locations_incomplete = incomplete
 
 
-def _document(whole: wire.Forecast, files: Sequence[wire.AffectedFile]) -> dict[str, Any]:
+def _document(total: wire.Forecast, files: Sequence[wire.AffectedFile]) -> dict[str, Any]:
     return {
-        "down": list(whole.servers),
-        "servers_left": whole.servers_left,
-        "chunks": whole.chunks,
-        "unreadable_chunks": whole.unreadable_chunks,
-        "one_replica_chunks": whole.single_chunks,
-        "under_replicated_chunks": whole.short_chunks,
-        "writable": whole.servers_left >= whole.min_replicas,
+        "down": list(total.servers),
+        "servers_left": total.servers_left,
+        "chunks": total.chunks,
+        "unreadable_chunks": total.unreadable_chunks,
+        "one_replica_chunks": total.single_chunks,
+        "under_replicated_chunks": total.short_chunks,
+        "writable": total.servers_left >= total.min_replicas,
         "unreadable": [one.path for one in files if one.unreadable_chunks],
         "one_replica": [one.path for one in files if one.single_chunks],
         "unwritable": [one.path for one in files if one.unwritable],
         "repair": {
-            "bytes": whole.copy_bytes,
-            "seconds": _repair_seconds(whole),
-            "fits": whole.copy_bytes <= whole.free_bytes,
-            "full_redundancy": whole.servers_left >= whole.most_wanted
-            and not whole.unreadable_chunks,
+            "bytes": total.copy_bytes,
+            "seconds": _repair_seconds(total),
+            "fits": total.copy_bytes <= total.free_bytes,
+            "full_redundancy": total.servers_left >= total.most_wanted
+            and not total.unreadable_chunks,
         },
-        "incomplete": whole.locations_incomplete,
+        "incomplete": total.locations_incomplete,
     }
 
 
-def _repair_seconds(whole: wire.Forecast) -> float | None:
-    """Until all is repaired that can be; None where nobody knows, as without a limit."""
-    if not whole.copy_bytes:
+def _repair_seconds(total: wire.Forecast) -> float | None:
+    """Estimate the repair time, or return None if the rate is unknown or unlimited."""
+    if not total.copy_bytes:
         return 0.0
-    if not whole.bytes_per_second:
+    if not total.bytes_per_second:
         return None
-    spared = whole.critical_bytes * (1 - 1 / CRITICAL_FACTOR)
-    return whole.wait_seconds + (whole.copy_bytes - spared) / whole.bytes_per_second
+    spared = total.critical_bytes * (1 - 1 / CRITICAL_FACTOR)
+    return total.wait_seconds + (total.copy_bytes - spared) / total.bytes_per_second

@@ -1,4 +1,4 @@
-"""Who may do what in which folder, for those who grant it."""
+"""Set and list the grants that give users permissions on folders."""
 
 from __future__ import annotations
 
@@ -11,35 +11,40 @@ from filegrid.protocol.wire import head_pb2, values_pb2
 from filegrid.protocol.wire.frame_pb2 import Done
 
 LEVELS = tuple(str(right) for right in Right if right)
-"""What can be granted, each with those before it."""
+"""The permission levels. Each includes those before it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Grant:
-    """It holds for the folder `path` and all below it."""
+    """A user's permission on the folder `path` and everything below it."""
 
     who: str
-    """The name in a certificate, or a key's; ``*`` is everybody."""
+    """The name of a certificate or an access key, or ``*`` for all users."""
     level: str
     path: str
     connected: bool
-    """Whether a key has this name, or somebody with such a certificate is connected now."""
+    """Whether an access key has this name, or a client with such a certificate is connected."""
 
 
 def right_of(level: str) -> Right:
-    """:raises InvalidRequest: where it is none."""
+    """Parse the name of a permission level.
+
+    :raises InvalidRequest: if it is unknown.
+    """
     if level not in LEVELS:
-        raise InvalidRequest(f"a level is one of {', '.join(LEVELS)}", repr(level))
+        raise InvalidRequest(
+            f"the permission level must be one of {', '.join(LEVELS)}", repr(level)
+        )
     return Right[level.upper()]
 
 
 async def set_grant(session: Session, who: str, right: Right, path: str) -> None:
-    """:param right: NONE takes it away."""
+    """Set a user's grant on a folder; `Right.NONE` removes it."""
     await session.change(values_pb2.SetGrant(path=path, who=who, right=right.value), Done)
 
 
 async def list_grants(session: Session, path: str) -> list[Grant]:
-    """Sorted by path and name."""
+    """Return the grants that apply at or below `path`, sorted by path and name."""
     found: list[Grant] = []
     request, more = head_pb2.ListGrants(path=path), True
     while more:

@@ -15,9 +15,9 @@ from filegrid.client.admin.forecast import forecast
 from filegrid.client.admin.grants import Grant, list_grants, right_of, set_grant
 from filegrid.client.admin.shares import WEEK_SECONDS, Share, list_shares, remove_share, share
 from filegrid.client.admin.status import drain_document, event_document, status_document
-from filegrid.client.core.paths import AnyPath, findable, normal
-from filegrid.client.rpc.feature_gates import knows, need
-from filegrid.client.servers.context import Context
+from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path
+from filegrid.client.rpc.feature_gates import heads_support, wait_for_level
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import MILLISECONDS, FolderPolicy
 from filegrid.levels import Level
 from filegrid.model import Right
@@ -40,10 +40,10 @@ class GridSettings(NamedTuple):
     """The feature level that all heads were last known to support; see :mod:`filegrid.levels`."""
 
 
-class Supervision:
+class AdminOperations:
     """The administrative operations of :class:`~filegrid.client.GridClient`."""
 
-    context: Context
+    context: ClientContext
 
     # Policies and quotas
 
@@ -59,7 +59,7 @@ class Supervision:
             ``trash_seconds``, ``quota_bytes`` and ``quota_files``. Other fields keep their values.
         :param unset: the names of the fields to remove from the policy.
         """
-        request = values_pb2.SetPolicy(path=normal(path), unset=unset)
+        request = values_pb2.SetPolicy(path=normalize_path(path), unset=unset)
         for name, value in values.items():
             setattr(request, name, value)
         await self.context.session.change(request, Done)
@@ -96,7 +96,7 @@ class Supervision:
         :raises NotPermitted: if the caller may not manage the folder.
         :raises InvalidRequest: if the level is unknown.
         """
-        await set_grant(self.context.session, who, right_of(level), normal(path))
+        await set_grant(self.context.session, who, right_of(level), normalize_path(path))
 
     async def revoke_grant(self, who: str, path: AnyPath) -> None:
         """Remove a user's grant on a folder.
@@ -105,7 +105,7 @@ class Supervision:
         :param path: the folder on which the grant was made.
         :raises NoSuchPath: if there is no such grant.
         """
-        await set_grant(self.context.session, who, Right.NONE, normal(path))
+        await set_grant(self.context.session, who, Right.NONE, normalize_path(path))
 
     async def grants(self, path: AnyPath = "/") -> list[Grant]:
         """Return the grants that apply at or below a path, sorted by path and name.
@@ -114,7 +114,7 @@ class Supervision:
         :returns: a :class:`Grant` for each of the caller's own grants, and for those of other users
             in folders that the caller may manage.
         """
-        return await list_grants(self.context.session, findable(path))
+        return await list_grants(self.context.session, lookup_path(path))
 
     # Share links
 
@@ -133,7 +133,9 @@ class Supervision:
         :raises NotPermitted: if the caller may not manage the folder.
         """
         session = self.context.session
-        return await share(session, normal(path), lasts_seconds=expires_seconds, upload=upload)
+        return await share(
+            session, normalize_path(path), lasts_seconds=expires_seconds, upload=upload
+        )
 
     async def shares(self) -> list[Share]:
         """Return a :class:`Share` for each active link that the caller created or may revoke."""
@@ -156,14 +158,14 @@ class Supervision:
 
     async def supports_level(self, level: Level) -> bool:
         """Return whether the heads have agreed that all of them support a feature level."""
-        return await knows(self.context.session, level)
+        return await heads_support(self.context.session, level)
 
     async def require_level(self, level: Level) -> None:
         """Wait until the heads have agreed that all of them support a feature level.
 
         :raises UnsupportedVersion: if a head runs an older release; the error names that head.
         """
-        await need(self.context.session, level)
+        await wait_for_level(self.context.session, level)
 
     async def capacity(self, path: AnyPath = "/") -> Capacity:
         """Return the total and free space for files in a folder, after replication and quotas.
@@ -171,7 +173,7 @@ class Supervision:
         :param path: the folder whose policy and quotas apply.
         :returns: a :class:`Capacity`.
         """
-        path, session = findable(path), self.context.session
+        path, session = lookup_path(path), self.context.session
         replication = (await session.opened()).replication
         status = await session.call(head_pb2.GetStatus(), head_pb2.Status)
         return capacity_of(path, replication, status.chunk_servers, await self.policies())

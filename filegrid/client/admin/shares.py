@@ -1,4 +1,4 @@
-"""Links for people without an account."""
+"""Create, list and revoke share links, which give access to people without an account."""
 
 from __future__ import annotations
 
@@ -15,34 +15,37 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire.frame_pb2 import Done
 
 TOKEN_BYTES = 18
-"""Nobody guesses it, and in a link it is 24 letters."""
+"""The length of a link's random token: unguessable, and 24 characters when encoded."""
 
 WEEK_SECONDS = 7 * 24 * 3600.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Share:
-    """A link that lets whoever has it read a file or folder, or add files to a folder."""
+    """A link that lets its holder read a file or folder, or add files to a folder."""
 
     id: str
     path: str
-    """Where it leads now; empty while that is in the trash."""
+    """The current path of the shared item; empty while it is in the trash."""
     kind: str
-    """``file`` or ``folder``."""
+    """The kind of the shared item: ``file`` or ``folder``."""
     level: str
-    """``read``, or ``add``: files can be put there, and nothing is seen."""
+    """The permission: ``read``, or ``add`` to upload files without seeing the folder's contents."""
     made_by: str
     made: float
-    """Seconds since 1970, as is `expires`."""
+    """The creation time. Like `expires`, it is in seconds since 1970."""
     expires: float
     link: str = ""
-    """What comes behind the address of any gateway: ``/share/...``. Told when it is made, and never
-    again, as the grid does not keep it."""
+    """The URL path, ``/share/...``, which works on any gateway. It is set only when the link is
+    created, because the grid does not store the token.
+    """
 
 
 async def share(session: Session, path: str, *, lasts_seconds: float, upload: bool) -> Share:
     if not 0 < lasts_seconds < 2**40:
-        raise InvalidRequest("a link lasts for some time", path)
+        raise InvalidRequest(
+            "the lifetime of a share link must be greater than 0 and less than 2**40 seconds", path
+        )
     token = secrets.token_urlsafe(TOKEN_BYTES)
     token_hash = sha256(token.encode()).digest()
     right = Right.ADD if upload else Right.READ
@@ -50,15 +53,15 @@ async def share(session: Session, path: str, *, lasts_seconds: float, upload: bo
     request = wire.AddShare(token_hash=token_hash, path=path, right=right.value, lasts_ms=lasts_ms)
     await session.change(request, Done)
     share_id = token_hash.hex()
-    async for made in _listed(session, share_id[:9]):  # what begins with this comes next
+    async for made in _listed(session, share_id[:9]):  # the new link sorts right after this
         if share_id.startswith(made.id):
             name = "" if made.kind == "folder" else quote(made.path.rpartition("/")[2], safe="")
             return replace(made, link=f"/share/{token}/{name}")
-    raise InvalidRequest("somebody has ended this link already", path)
+    raise InvalidRequest("the share link expired or was revoked as soon as it was created", path)
 
 
 async def list_shares(session: Session) -> list[Share]:
-    """In the order of their paths."""
+    """Return the share links, sorted by path and creation time."""
     found = [one async for one in _listed(session)]
     return sorted(found, key=lambda one: (one.path, one.made))
 

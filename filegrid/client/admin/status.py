@@ -1,4 +1,4 @@
-"""The state of the grid as the document that `filegrid status --json` prints."""
+"""Convert the grid's status and events to JSON documents and text."""
 
 from __future__ import annotations
 
@@ -32,8 +32,10 @@ _KINDS = {
 
 
 def status_document(status: wire.Status) -> dict[str, Any]:
-    """Keys as docs/interface says; `leader` is None while no head leads, and `takes_writes` where
-    nobody knows."""
+    """Return the status as `filegrid status --json` prints it.
+
+    `leader` is None while there is no leader, and `takes_writes` is None if it is unknown.
+    """
     return {
         "grid_id": status.grid_id,
         "epoch": status.epoch,
@@ -102,7 +104,9 @@ def status_document(status: wire.Status) -> dict[str, Any]:
 
 
 def event_document(event: Event) -> dict[str, Any]:
-    """An election or a verdict; `at` is in seconds since 1970, `evidence` by health node."""
+    """Return an event as JSON. `at` is in seconds since 1970; `evidence` is keyed by health
+    node.
+    """
     return {
         "at": event.at_ms / 1000,
         "kind": _KINDS.get(event.kind, "unknown"),
@@ -114,36 +118,36 @@ def event_document(event: Event) -> dict[str, Any]:
 
 
 def event_text(event: dict[str, Any]) -> str:
-    """What came to pass, in words; the evidence is left out."""
+    """Describe an event in one line, without its evidence."""
     node = event["node"]
-    told = {
-        "election": f"{node} was elected and leads epoch {event['epoch']}",
-        "verdict": f"{node}, leading epoch {event['epoch']}, was found unfit",
-        "coordinator": f"{node} coordinates the health nodes",
+    descriptions = {
+        "election": f"{node} was elected leader in epoch {event['epoch']}",
+        "verdict": f"{node}, the leader in epoch {event['epoch']}, was judged unfit to lead",
+        "coordinator": f"{node} became the coordinator of the health nodes",
         "joined": f"{node} joined",
         "died": f"{node} died",
         "returned": f"{node} returned",
-        "left": f"{node} was stopped in good order",
+        "left": f"{node} was shut down cleanly",
         "suspect": f"{node} is suspect",
         "trusted": f"{node} is trusted again",
-        "draining": f"{node} is to leave: what it holds is made elsewhere",
-        "drained": f"{node} is drained: safe to switch off",
-        "stays": f"{node} was to leave, and stays",
-        "repair_begun": "repair has begun",
-        "repair_ended": "repair has ended",
-        "rot_found": f"{node} found damage",
-        "rot_healed": f"the damage on {node} is healed",
-        "disk": f"{node}'s disk",
-        "backup_failed": f"{node} could not keep a backup in the grid",
-        "backup_kept": f"{node} keeps backups in the grid again",
-        "trash_yielded": "disks are full: the trash gave up before its time",
+        "draining": f"{node} is being drained",
+        "drained": f"{node} is drained and safe to switch off",
+        "stays": f"the drain of {node} was cancelled",
+        "repair_begun": "repair started",
+        "repair_ended": "repair finished",
+        "rot_found": f"{node} found corrupt data",
+        "rot_healed": f"the corrupt data on {node} was repaired",
+        "disk": f"a disk of {node} changed state",
+        "backup_failed": f"{node} could not store a metadata backup in the grid",
+        "backup_kept": f"{node} is storing metadata backups in the grid again",
+        "trash_yielded": "items in the trash were deleted early because the disks are full",
     }
-    text = told.get(event["kind"], f"{event['kind']}: {node}")
+    text = descriptions.get(event["kind"], f"{event['kind']}: {node}")
     return f"{text}: {event['text']}" if event["text"] else text
 
 
 def work_document(work: wire.Work) -> dict[str, Any]:
-    """What goes on by itself; `seconds_left` is None where nobody knows."""
+    """Return a background task as JSON. `seconds_left` is None if it is unknown."""
     return {
         "kind": work.kind,
         "server": work.server or None,

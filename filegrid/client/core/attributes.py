@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from filegrid.client.core.paths import AnyPath, text_of
+from filegrid.client.core.paths import AnyPath, path_text
 from filegrid.client.stat import Stat
 from filegrid.errors import InvalidRequest
 from filegrid.model import check_metadata
@@ -17,10 +17,12 @@ PERMISSION_BITS = 0o777
 MAX_NS = 2**63
 """The limit of timestamps on the wire, in the year 2262. File systems allow later ones."""
 
-NOT_KEPT = "permissions and times were not stored because not all heads support them yet"
+ATTRIBUTES_NOT_STORED = (
+    "permissions and times were not stored because not all heads support them yet"
+)
 
 
-def of_local(info: os.stat_result, link: bytes = b"") -> Attributes:
+def local_attributes(info: os.stat_result, link: bytes = b"") -> Attributes:
     """Return the attributes of a local file.
 
     :param link: the target, if the file is a symbolic link. Links have no permission bits.
@@ -35,7 +37,7 @@ def of_local(info: os.stat_result, link: bytes = b"") -> Attributes:
 
 def merged_with_local(info: os.stat_result, attributes: Attributes | None) -> Attributes:
     """Return the mode and time of a local file, overlaid with `attributes`."""
-    merged = of_local(info)
+    merged = local_attributes(info)
     if attributes is not None:
         merged.MergeFrom(attributes)
     return merged
@@ -66,7 +68,7 @@ def updated(
     return attributes
 
 
-def of_words(
+def metadata_attributes(
     path: AnyPath, content_type: str | None, metadata: Mapping[str, str] | None
 ) -> Attributes | None:
     """Return attributes with a content type and metadata, or None if both are None.
@@ -75,5 +77,5 @@ def of_words(
     """
     if content_type is None and metadata is None:
         return None
-    check_metadata(content_type or "", metadata or {}, text_of(path))
+    check_metadata(content_type or "", metadata or {}, path_text(path))
     return Attributes(content_type=content_type or "", metadata=metadata)

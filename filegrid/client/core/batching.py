@@ -22,7 +22,7 @@ from filegrid.trace import combine, current, enter
 T = TypeVar("T")
 
 
-class Asked(Generic[T]):
+class PendingRequest(Generic[T]):
     """A request whose caller waits until `answer` fires or is cancelled."""
 
     def __init__(self) -> None:
@@ -38,10 +38,10 @@ class Asked(Generic[T]):
             self.answer.errback(Failure(error))
 
 
-A = TypeVar("A", bound=Asked[Any])
+A = TypeVar("A", bound=PendingRequest[Any])
 
 
-class Batches(Generic[A]):
+class Batcher(Generic[A]):
     """A queue that sends pending requests in batches.
 
     :param count: returns how many requests from the front of the queue form the next batch; at

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.defer import DeferredLock
 
 
-class Turns(DeferredLock):
+class IterativeLock(DeferredLock):
     """A DeferredLock that wakes its waiters in a loop instead of recursively.
 
     Twisted's lock resumes the next waiter inside `release`. If a hundred waiters each finish

@@ -11,7 +11,7 @@ AnyPath: TypeAlias = str | os.PathLike[str]
 """An absolute grid path, as a string or a path-like object such as ``PurePosixPath``."""
 
 
-def text_of(path: AnyPath) -> str:
+def path_text(path: AnyPath) -> str:
     """Return a path as a string.
 
     :raises TypeError: if it is bytes or not a path.
@@ -23,14 +23,14 @@ def text_of(path: AnyPath) -> str:
     return found
 
 
-def normal(path: AnyPath) -> str:
+def normalize_path(path: AnyPath) -> str:
     """Return the canonical form of a grid path.
 
     :raises InvalidPath: if the path is malformed.
     """
-    return join_path(split_path(text_of(path)))
+    return join_path(split_path(path_text(path)))
 
 
-def findable(path: AnyPath) -> str:
+def lookup_path(path: AnyPath) -> str:
     """Return the canonical form of a path to look up, which may be longer than a new path."""
-    return join_path(split_path(text_of(path), MAX_FOUND_PATH_BYTES))
+    return join_path(split_path(path_text(path), MAX_FOUND_PATH_BYTES))

@@ -15,7 +15,7 @@ Answer = TypeVar("Answer")
 Decided = TypeVar("Decided")
 
 
-class Answers(Generic[Key, Answer, Decided]):
+class ReplyCollector(Generic[Key, Answer, Decided]):
     """A base class that waits for several replies; :meth:`judge` decides when to stop.
 
     :ivar left: the outstanding replies. After the decision, the caller may take them over.

@@ -13,7 +13,7 @@ MAX_PAUSE_SECONDS = 0.1
 """The longest backoff, so a new leader or a restarted chunk server is used within this time."""
 
 
-class Patience:
+class RetryBudget:
     """A retry budget that expires after `timeout_seconds` without progress."""
 
     def __init__(self, runtime: Runtime, timeout_seconds: float) -> None:
@@ -45,7 +45,7 @@ class Patience:
         return self.left_seconds > MIN_PAUSE_SECONDS
 
 
-def in_vain(error: GridError) -> GridError:
+def as_timeout(error: GridError) -> GridError:
     """Return the error to raise when a budget expires: Unavailable becomes DeadlineExceeded."""
     if not isinstance(error, Unavailable) or isinstance(error, DeadlineExceeded):
         return error

@@ -1,4 +1,4 @@
-"""Ranges of a file."""
+"""A set of byte ranges."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections.abc import Iterator
 
 
 class ByteRanges:
-    """Places in a file, as ranges in order with room between them.
+    """A set of file offsets, stored as sorted ranges that neither overlap nor touch.
 
-    :ivar size: how many places there are.
+    :ivar size: the total number of bytes in the set.
     """
 
     def __init__(self) -> None:
@@ -24,16 +24,16 @@ class ByteRanges:
         return iter([*zip(self._starts, self._ends, strict=True)])
 
     def add(self, start: int, end: int) -> None:
-        """Those from `start` to before `end` as well."""
+        """Add the range from `start` up to but excluding `end`."""
         if start < end:
-            first = bisect_left(self._ends, start)  # those that only touch become one with it
+            first = bisect_left(self._ends, start)  # adjacent ranges merge too
             last = bisect_right(self._starts, end)
             if first < last:
                 start, end = min(start, self._starts[first]), max(end, self._ends[last - 1])
             self._replace(first, last, [(start, end)])
 
     def cut(self, start: int, end: int) -> None:
-        """Not those from `start` to before `end`."""
+        """Remove the range from `start` up to but excluding `end`."""
         first = bisect_right(self._ends, start)
         last = bisect_left(self._starts, end)
         if start < end and first < last:
@@ -41,7 +41,7 @@ class ByteRanges:
             self._replace(first, last, [one for one in left if one[0] < one[1]])
 
     def split(self, start: int, end: int) -> Iterator[tuple[int, int, bool]]:
-        """The range in pieces, each with whether its places are here."""
+        """Split a range into pieces, and yield each with whether it is in the set."""
         for number in range(bisect_right(self._ends, start), len(self._starts)):
             there, until = max(start, self._starts[number]), min(end, self._ends[number])
             if there >= end:
@@ -54,7 +54,7 @@ class ByteRanges:
             yield start, end, False
 
     def touch(self, start: int, end: int) -> bool:
-        """Whether any place of the range is here."""
+        """Return whether a range overlaps the set."""
         return any(is_here for _, _, is_here in self.split(start, end))
 
     def _replace(self, first: int, last: int, ranges: list[tuple[int, int]]) -> None:

@@ -1,4 +1,4 @@
-"""A version of a file that somebody here is making, and nobody else sees yet."""
+"""The unpublished state of a file that is being edited."""
 
 from __future__ import annotations
 
@@ -12,24 +12,25 @@ from filegrid.runtime import Bytes, Threads
 T = TypeVar("T")
 
 SMALL_BYTES = 256 * 1024
-"""What is copied about as soon as a thread begins to."""
+"""The largest scratch file access that runs on the reactor, where it is faster than in a thread."""
 
 PIECE_BYTES = 4 * 1024 * 1024
-"""Read at once of what is copied from the grid."""
+"""The read size for copying data from the grid to the scratch file."""
 
 
 class Draft:
-    """The bytes of a version in the grid, with what was changed since.
+    """A published version of a file, overlaid with local changes.
 
-    :param base_bytes: the length of that version.
-    :param read_base: reads it.
-    :ivar base_bytes: so many bytes at its beginning count yet; those behind them are zero, where
-        nobody has written.
-    :ivar is_anew: whether nothing of that version is wanted, as it was cut off at its start; of an
-        empty one, too: `> stamp` makes it a new one.
-    :ivar written: what was written since.
-    :ivar held: what lies in the scratch file.
-    :ivar gone: what was written and is in the grid alone, where nobody can read it yet.
+    :param base_bytes: the length of the base version.
+    :param read_base: reads a range of the base version.
+    :ivar base_bytes: the length of the base's prefix that is still valid. Unwritten bytes beyond it
+        are zero.
+    :ivar discards_base: whether the file was truncated to zero. This applies to an empty base too,
+        so that `> stamp` creates a new version.
+    :ivar written: the ranges that were written.
+    :ivar held: the ranges that are in the scratch file.
+    :ivar gone: the written ranges that were uploaded and dropped locally. They cannot be read until
+        they are published.
     """
 
     def __init__(
@@ -39,7 +40,7 @@ class Draft:
         threads: Threads,
     ) -> None:
         self.size = self.base_bytes = self._first_size = base_bytes
-        self.is_anew = False
+        self.discards_base = False
         self.written = ByteRanges()
         self.held = ByteRanges()
         self.gone = ByteRanges()
@@ -50,15 +51,14 @@ class Draft:
     @property
     def is_changed(self) -> bool:
         return (
-            self.is_anew
+            self.discards_base
             or bool(self.written)
             or not self.size == self.base_bytes == self._first_size
         )
 
     @property
     def goes_on(self) -> bool:
-        """Whether all that was written follows what is there, without a gap: as in a new file that
-        is written from its start to its end, and in one that is appended to."""
+        """Whether all writes extend the base without a gap, as in an append or a new file."""
         if len(self.written) > 1 or self.base_bytes not in (0, self._first_size):
             return False
         return [*self.written] == [(self.base_bytes, self.size)][: self.size > self.base_bytes]
@@ -69,26 +69,25 @@ class Draft:
         self.size = max(self.size, offset + len(data))
 
     def truncate(self, size: int) -> None:
-        """Cut it off there, or add zeros up to there."""
+        """Truncate the file to `size`, or extend it with zeros."""
         for ranges in (self.written, self.held):
             ranges.cut(size, max(self.size, size))
         self.base_bytes = min(self.base_bytes, size)
-        self.is_anew |= size == 0
+        self.discards_base |= size == 0
         self.size = size
 
     def follow(self, size: int) -> None:
-        """What this was at some moment is a version of so many bytes in the grid now, and the one
-        that counts as that before."""
+        """Rebase the draft on an earlier state of itself that was published with `size` bytes."""
         self._first_size = size
-        self.is_anew = False
-        if self.gone:  # nothing before its end can have been changed since
+        self.discards_base = False
+        if self.gone:  # the published range cannot have changed since
             for ranges in (self.written, self.held):
                 ranges.cut(0, size)
             self.gone = ByteRanges()
             self.base_bytes = size
 
     async def read(self, offset: int, length: int) -> bytes:
-        """Up to `length` bytes; fewer only at the end."""
+        """Read up to `length` bytes; fewer only at the end of the file."""
         pieces = []
         for start, end, is_held in self.held.split(offset, min(self.size, offset + length)):
             if is_held:
@@ -101,7 +100,7 @@ class Draft:
         return b"".join(pieces)
 
     async def hold(self, start: int, end: int) -> None:
-        """Bring all of this range into the scratch file."""
+        """Copy any missing parts of a range into the scratch file."""
         for at, until, is_held in [*self.held.split(start, end)]:
             while not is_held and at < until:
                 piece = await self.read(at, min(until - at, PIECE_BYTES))
@@ -109,14 +108,14 @@ class Draft:
                 at += len(piece)
 
     def let_go(self, start: int, end: int) -> None:
-        """Of what was not written here no copy is needed any more."""
+        """Drop the unmodified parts of a range from the scratch file."""
         for at, until, is_written in [*self.written.split(start, end)]:
             if not is_written:
                 self.held.cut(at, until)
                 self.scratch.drop(at, until)
 
     def forget(self, start: int, end: int) -> None:
-        """The grid has this."""
+        """Drop a range that has been uploaded from the scratch file."""
         self.gone.add(start, end)
         self.held.cut(start, end)
         self.scratch.drop(start, end)
@@ -129,7 +128,7 @@ class Draft:
         self.held.add(offset, offset + len(data))
 
     async def _run(self, length: int, work: Callable[..., T], *arguments: object) -> T:
-        """Work on so many bytes of the scratch file."""
+        """Run a scratch file operation on `length` bytes, in a thread if it is large."""
         if length <= SMALL_BYTES:
             return work(*arguments)
         return await self._threads.run(work, *arguments)

@@ -9,9 +9,9 @@ from twisted.internet.defer import DeferredLock
 from filegrid.client.admin.capacity import Capacity
 from filegrid.client.edit.draft import Draft
 from filegrid.client.edit.publication import Publication
-from filegrid.client.namespace import Names
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.client.read.content import Content, look_up, open_content
-from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.rpc.feature_gates import heads_support
 from filegrid.client.stat import NANOSECONDS, Stat
 from filegrid.errors import AlreadyExists, NoSpace, NoSuchPath, OutcomeUnknown, VersionConflict
 from filegrid.levels import Level
@@ -20,14 +20,15 @@ from filegrid.runtime import Bytes
 
 MAX_HELD_BYTES = 1024 * 1024 * 1024
 MAX_WRITTEN_RANGES = 4000
-"""Written in the middle of one file, and kept on this machine: more is published before it is asked
-for. One change of the metadata names no more chunks."""
+"""The limits on unpublished bytes and ranges of one file, beyond which it is published early. One
+metadata change cannot list more chunks.
+"""
 
 SMALL_GAP_BYTES = 64 * 1024 * 1024
-"""Zeros up to the place where somebody goes on; for more it is asked whether there is room."""
+"""The largest gap that is filled with zeros without first checking for free space."""
 
 MAX_TRIES = 5
-"""Times that only the attributes of a file may change while it is published."""
+"""The most attempts to publish while other clients change only the file's attributes."""
 
 
 class FileEditor:
@@ -48,7 +49,7 @@ class FileEditor:
 
     def __init__(
         self,
-        client: Names,
+        client: NamespaceOperations,
         path: str,
         content: Content | None,
         capacity: Callable[[], Awaitable[Capacity]],
@@ -63,19 +64,19 @@ class FileEditor:
         self._capacity = capacity
         self._takes_parts = content is None or content.takes_parts
         self._is_exclusive = is_exclusive
-        self._is_ours = False  # the trash need not keep the last version: it came between
-        self._changing = DeferredLock()
+        self._is_ours = False  # the base is this editor's interim version; it skips the trash
+        self._lock = DeferredLock()
         self._draft: Draft | None = None
         self._publication: Publication | None = None
-        self._doubtful = b""  # the content of a version that may have been published
-        self._said = Attributes(mode=mode)
+        self._unconfirmed_id = b""  # the content id of a publication with an unknown outcome
+        self._attributes = Attributes(mode=mode)
         if content is None:
             self._note_time()
             self._begin()
 
     @property
     def is_new(self) -> bool:
-        """Whether the grid has never heard of it."""
+        """Whether the file has never been published."""
         return self._content is None
 
     @property
@@ -84,12 +85,12 @@ class FileEditor:
 
     @property
     def is_sent(self) -> bool:
-        """Whether something of it can only be read again once it is published."""
+        """Whether some data has been uploaded and cannot be read again until it is published."""
         return self._draft is not None and bool(self._draft.gone)
 
     @property
     def stat(self) -> Stat:
-        """As it is for those who have it open."""
+        """The state of the file, including the unpublished changes."""
         if self._content is not None:
             stat = self._content.stat
         else:
@@ -98,23 +99,23 @@ class FileEditor:
             return stat
         return stat._replace(
             size=self._draft.size,
-            mode=self._said.mode if self._said.HasField("mode") else stat.mode,
-            modified_ns=self._said.modified_ns
-            if self._said.HasField("modified_ns")
+            mode=self._attributes.mode if self._attributes.HasField("mode") else stat.mode,
+            modified_ns=self._attributes.modified_ns
+            if self._attributes.HasField("modified_ns")
             else stat.modified_ns,
-            changed_ns=self._said.changed_ns
-            if self._said.HasField("changed_ns")
+            changed_ns=self._attributes.changed_ns
+            if self._attributes.HasField("changed_ns")
             else stat.changed_ns,
         )
 
     async def read(self, offset: int, length: int) -> bytes:
-        """Up to `length` bytes; fewer only at the end of the file."""
+        """Read up to `length` bytes at `offset`; fewer only at the end of the file."""
         return b"".join(await self.pieces(offset, length))
 
     async def pieces(self, offset: int, length: int) -> Sequence[Bytes]:
-        """As :meth:`read`, in as many pieces as they come."""
+        """Read up to `length` bytes at `offset` as a list of pieces, which avoids a copy."""
         if self._draft is not None:
-            async with self._changing:
+            async with self._lock:
                 if self._draft is not None and self._draft.gone.touch(offset, offset + length):
                     await self._publish()
                 if self._draft is not None:
@@ -125,13 +126,13 @@ class FileEditor:
     async def write(self, data: Bytes, offset: int | None) -> None:
         """Write `data` at `offset`; a gap before it is filled with zeros.
 
-        :param offset: None writes at the end of the file.
-        :raises VersionConflict: where somebody else changed the file meanwhile, and this has to be
-            published first.
+        :param offset: the position in the file; None writes at the end.
+        :raises VersionConflict: if the write needs an early publication and another client has
+            changed the file.
         """
         if offset is not None and offset < 0:
             raise ValueError("the offset must not be negative")
-        async with self._changing:
+        async with self._lock:
             at = self.stat.size if offset is None else offset
             await self._check_space(at)
             draft = await self._changeable(at)
@@ -140,12 +141,12 @@ class FileEditor:
             await self._keep_bounded(draft)
 
     async def truncate(self, size: int) -> None:
-        """Cut it off there, or add zeros up to there."""
+        """Truncate the file to `size`, or extend it with zeros."""
         if size < 0:
             raise ValueError("the size must not be negative")
-        async with self._changing:
+        async with self._lock:
             await self._check_space(size)
-            if size == 0 and self._publication is not None:  # of which nothing is wanted
+            if size == 0 and self._publication is not None:  # its data is no longer needed
                 await self._drop()
             draft = await self._changeable(size)
             if draft.size != size or size == 0:
@@ -153,20 +154,19 @@ class FileEditor:
                 self._note_time()
 
     async def publish(self) -> None:
-        """Return once all that was written is in the grid, on the disks of its servers.
+        """Publish the changes as a new version, and return once they are durable.
 
-        :raises VersionConflict: where somebody else changed the file meanwhile, and this is based
-            on what it was before.
+        :raises VersionConflict: if another client has changed the version on which they are based.
         """
-        async with self._changing:
+        async with self._lock:
             await self._publish()
 
     async def add_attributes(self, attributes: Attributes) -> bool:
         """Add attributes to the next version; return False if there are no changes to publish."""
-        async with self._changing:
+        async with self._lock:
             if not self.is_changed:
                 return False
-            self._said.MergeFrom(attributes)
+            self._attributes.MergeFrom(attributes)
             return True
 
     def update_stat(self, stat: Stat) -> None:
@@ -183,7 +183,7 @@ class FileEditor:
 
     async def close(self) -> None:
         """Discard the unpublished changes and release the temporary file."""
-        async with self._changing:
+        async with self._lock:
             await self._drop()
             if self._draft is not None:
                 self._draft.close()
@@ -205,7 +205,7 @@ class FileEditor:
     def _on_version(self, stat: Stat, *, is_foreign: bool) -> None:
         """Called with each version that a publication leads to, and whether it is another's."""
 
-    # Inside: only for who holds the lock.
+    # Internals, which require the lock
 
     def _begin(self) -> Draft:
         content = self._content
@@ -219,23 +219,29 @@ class FileEditor:
         return b"".join(await self._read_version(self._content, offset, length))
 
     async def _changeable(self, offset: int) -> Draft:
-        """The draft, of which nothing from this place on is on its way already."""
+        """Return a draft that can be changed from `offset` on, publishing first if necessary."""
         if self.is_outdated:
-            raise VersionConflict("others have replaced or removed it", self.path)
-        if self._doubtful and self._draft is not None and self.is_sent:
-            await self._settle_doubt(self._draft)
+            raise VersionConflict("another client has replaced or removed the file", self.path)
+        if self._unconfirmed_id and self._draft is not None and self.is_sent:
+            await self._resolve_unconfirmed(self._draft)
         if self._publication is not None and offset < self._publication.sent:
             await self._publish()
         return self._draft or self._begin()
 
     async def _check_space(self, offset: int) -> None:
-        """Zeros before this place are stored as all bytes are: where there is no room for them they
-        are refused now, not when the file is closed and the grid is full."""
+        """Raise NoSpace if the zeros before `offset` would not fit.
+
+        Zeros are stored like other data, so it is better to fail now than to fill the grid on
+        close.
+        """
         gap_bytes = offset - self.stat.size
         if gap_bytes > SMALL_GAP_BYTES and not self.is_removed:
             free_bytes = (await self._capacity()).free_bytes
             if gap_bytes > free_bytes:
-                what = f"there is room for {free_bytes} bytes, and none for {gap_bytes} zeros"
+                what = (
+                    f"not enough space to extend the file with {gap_bytes} zero bytes "
+                    f"({free_bytes} bytes are free)"
+                )
                 raise NoSpace(what, self.path)
 
     async def _keep_bounded(self, draft: Draft) -> None:
@@ -246,7 +252,9 @@ class FileEditor:
         if draft.held.size > MAX_HELD_BYTES or len(draft.written) > MAX_WRITTEN_RANGES:
             if self.is_removed:
                 raise NoSpace(
-                    f"more than {MAX_HELD_BYTES} bytes of a file that was removed", self.path
+                    f"the file was removed and cannot buffer more than {MAX_HELD_BYTES} bytes of "
+                    "changes",
+                    self.path,
                 )
             await self._publish()
 
@@ -256,7 +264,7 @@ class FileEditor:
             self.path,
             draft,
             self._content,
-            self._said,
+            self._attributes,
             takes_parts=self._takes_parts,
         )
 
@@ -264,8 +272,8 @@ class FileEditor:
         draft = self._draft
         if draft is None or self.is_removed:
             return
-        if self._doubtful:
-            await self._settle_doubt(draft)
+        if self._unconfirmed_id:
+            await self._resolve_unconfirmed(draft)
         if not self.is_changed:
             await self._drop()
             return
@@ -274,7 +282,7 @@ class FileEditor:
         try:
             stat = await self._finish(publication, draft)
         except BaseException as error:
-            if not draft.gone:  # all of it is here yet: the next try begins anew
+            if not draft.gone:  # all data is still local, so the next attempt starts over
                 self._publication = None
                 await publication.abort()
             if isinstance(error, AlreadyExists) and not self._is_exclusive:
@@ -286,7 +294,7 @@ class FileEditor:
         self._content = Content(self._context, stat)
         self._is_ours |= not publication.continues
         self._on_published()
-        self._said = Attributes()
+        self._attributes = Attributes()
         self._draft = self._publication = None
         draft.close()
         self._on_version(stat, is_foreign=False)
@@ -296,7 +304,9 @@ class FileEditor:
 
         :raises VersionConflict: if data was written here, since only one file can have the path.
         """
-        conflict = VersionConflict("another client created it while it was open here", self.path)
+        conflict = VersionConflict(
+            "another client created the file while it was open here", self.path
+        )
         if draft.size:
             raise conflict
         content = await open_content(self._context, self.path)
@@ -304,15 +314,15 @@ class FileEditor:
             raise conflict
         self._content, self._takes_parts = content, content.takes_parts
         self._on_published()
-        self._said = Attributes()
+        self._attributes = Attributes()
         await self._drop()
         self._on_version(content.stat, is_foreign=True)
 
-    async def _settle_doubt(self, draft: Draft) -> None:
-        """No answer came when it was published last: what follows is based on what is there."""
-        found = await self._there()
-        doubtful, self._doubtful = self._doubtful, b""
-        if found is None or found.content_id != doubtful:
+    async def _resolve_unconfirmed(self, draft: Draft) -> None:
+        """Find out whether an unacknowledged publication was applied, and if so rebase on it."""
+        found = await self._current_stat()
+        unconfirmed_id, self._unconfirmed_id = self._unconfirmed_id, b""
+        if found is None or found.content_id != unconfirmed_id:
             return
         publication, self._publication = self._publication, None
         if publication is not None:
@@ -324,46 +334,48 @@ class FileEditor:
         self._on_version(found, is_foreign=False)
 
     async def _finish(self, publication: Publication, draft: Draft) -> Stat:
-        knows_more = self._is_ours and await knows(self._context.session, Level.RIGHTS)
+        can_skip_trash = self._is_ours and await heads_support(self._context.session, Level.RIGHTS)
         for _ in range(MAX_TRIES):
-            # What has nothing of the version before may replace whatever is there.
-            based_on = self._content.stat.version if self._content and not draft.is_anew else 0
+            # A draft that reuses nothing of its base may replace any version.
+            based_on = (
+                self._content.stat.version if self._content and not draft.discards_base else 0
+            )
             try:
                 return await publication.finish(
                     self.path,
-                    replace=not self.is_new or (draft.is_anew and not self._is_exclusive),
+                    replace=not self.is_new or (draft.discards_base and not self._is_exclusive),
                     base_version=based_on,
-                    passing=knows_more and based_on > 0,
+                    passing=can_skip_trash and based_on > 0,
                 )
             except VersionConflict:
-                found = await self._there()
+                found = await self._current_stat()
                 if not (
                     found and self._content and found.content_id == self._content.stat.content_id
                 ):
                     raise
                 self.update_stat(found)
             except OutcomeUnknown:
-                self._doubtful = publication.content_id
-                found = await self._there()
+                self._unconfirmed_id = publication.content_id
+                found = await self._current_stat()
                 if found is None or found.content_id != publication.content_id:
                     raise
-                self._doubtful = b""
+                self._unconfirmed_id = b""
                 return found
-        raise VersionConflict("its attributes change all the time", self.path)
+        raise VersionConflict("the file's attributes keep being changed concurrently", self.path)
 
-    async def _there(self) -> Stat | None:
-        """What the grid has at the path now."""
+    async def _current_stat(self) -> Stat | None:
+        """Return the current state of the path in the grid, or None."""
         try:
             return await look_up(self._context, self.path)
         except NoSuchPath:
             return None
 
     async def _drop(self) -> None:
-        """Nothing that was written is wanted any more."""
+        """Discard the draft and abort its upload."""
         draft, self._draft = self._draft, None
         publication, self._publication = self._publication, None
         if publication is not None:
-            await publication.abort()  # which may be reading of the draft
+            await publication.abort()  # first, because it may be reading the draft
         if draft is not None:
             draft.close()
         if self._content is None:
@@ -371,4 +383,4 @@ class FileEditor:
 
     def _note_time(self) -> None:
         now = round(self._context.runtime.wall_seconds() * NANOSECONDS)
-        self._said.modified_ns = self._said.changed_ns = now
+        self._attributes.modified_ns = self._attributes.changed_ns = now

@@ -1,4 +1,4 @@
-"""What a change in the middle of a file keeps of it: all chunks but those that it touches."""
+"""Decide which chunks an edit in the middle of a file reuses: all that it does not touch."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from filegrid.client.read.content import Content
-from filegrid.client.write.append import MAX_TOLD, Base
+from filegrid.client.write.append import MAX_LISTED_IDS, AppendBase
 from filegrid.model import Chunk, ChunkLayout, Digest
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin
 from filegrid.protocol.wire.values_pb2 import Publish
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Revised(Base):
-    """The version that is changed, as far as the new one has chunks at the same places.
+class RevisionBase(AppendBase):
+    """The chunks of the previous version that an edited version reuses at the same indexes.
 
-    :ivar places: which chunks of the file are written anew, in order; they are added in this order.
-    :ivar new_size: of the file then.
+    :ivar places: the indexes of the rewritten chunks, in the order in which they are added.
+    :ivar new_size: the size of the edited file.
     """
 
     places: Sequence[int]
@@ -53,11 +53,11 @@ class Revised(Base):
         return digests + [chunk.digest for chunk in chunks]
 
 
-async def look_at_revised(content: Content, touched: Collection[int], new_size: int) -> Revised:
-    """Choose what is kept of `content`.
+async def plan_revision(content: Content, touched: Collection[int], new_size: int) -> RevisionBase:
+    """Choose which chunks of `content` an edit reuses.
 
-    :param touched: chunks that have other bytes, or another length, in the new version; all of
-        those that `content` does not have.
+    :param touched: the indexes of the chunks whose data or length changes, including all chunks
+        beyond the end of `content`.
     """
     stat = content.stat
     count = -(-new_size // stat.chunk_bytes)
@@ -65,20 +65,18 @@ async def look_at_revised(content: Content, touched: Collection[int], new_size: 
     places = {*touched}
     digests, ids = [], []
     async for placed in content.manifest.all_placed(shared):
-        if (
-            placed.layout is ChunkLayout.EXTENTS
-        ):  # which could not be told of, and are made whole soon anyway
+        if placed.layout is ChunkLayout.EXTENTS:  # no single id to list, and due for merging anyway
             places.add(placed.index)
         digests.append(placed.chunk.digest)
         ids.append(placed.chunk.id)
-    if shared > MAX_TOLD:
+    if shared > MAX_LISTED_IDS:
         places.add(shared - 1)
-    return Revised(
+    return RevisionBase(
         chunk_bytes=stat.chunk_bytes,
         replication=stat.replication,
         digests=digests,
         told=()
-        if shared > MAX_TOLD
+        if shared > MAX_LISTED_IDS
         else [b"" if place in places else one for place, one in enumerate(ids)],
         places=sorted(places),
         new_size=new_size,

@@ -1,4 +1,4 @@
-"""Bytes that wait on this machine until they are in the grid."""
+"""Local scratch space for changes that have not been uploaded yet."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from filegrid.errors import DiskFailed, NoSpace
 from filegrid.runtime import Bytes
 
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2
-"""Of fallocate(2), which Python does not have."""
+"""Flags of fallocate(2), which Python does not expose."""
 
 _MFD_CLOEXEC = 1
 
@@ -20,9 +20,11 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class Scratch:
-    """A temporary file without a name, in TMPDIR, or in memory where all is read-only: nothing is
-    left of it where this process is killed. Methods block for no longer than a copy takes, as a
-    rule."""
+    """An anonymous temporary file in TMPDIR, or in memory if no folder is writable.
+
+    Nothing is left behind if the process is killed. Methods normally block no longer than a memory
+    copy takes.
+    """
 
     def __init__(self) -> None:
         try:
@@ -34,7 +36,10 @@ class Scratch:
             raise _failed(error) from error
 
     def write(self, data: Bytes, offset: int) -> None:
-        """:raises NoSpace, DiskFailed: where it cannot be kept."""
+        """Write `data` at `offset`.
+
+        :raises NoSpace, DiskFailed: if the write fails.
+        """
         with memoryview(data) as view:
             at = 0
             while at < len(view):
@@ -50,7 +55,7 @@ class Scratch:
             raise _failed(error) from error
 
     def drop(self, start: int, end: int) -> None:
-        """The room of these is free again, where the file system can do that."""
+        """Free the space of a range by punching a hole, if the file system supports it."""
         mode, length = _KEEP_SIZE | _PUNCH_HOLE, end - start
         offsets = ctypes.c_int64(start), ctypes.c_int64(length)
         _libc.fallocate(self._file.fileno(), mode, *offsets)
@@ -60,18 +65,18 @@ class Scratch:
 
 
 class ScratchPayload:
-    """A chunk that lies there: a :class:`~filegrid.client.local.payload.Payload`."""
+    """A :class:`~filegrid.client.local.payload.Payload` that is a range of a scratch file."""
 
     def __init__(self, scratch: Scratch, start: int, length: int) -> None:
         self._scratch = scratch
         self._start = start
         self.length = length
         self.is_over = False
-        """Whether it is in the grid, or given up."""
+        """Whether the chunk has been stored or abandoned."""
 
     @property
     def in_memory(self) -> bool:
-        return self.length <= SPOOL_BYTES  # the kernel has what was just written
+        return self.length <= SPOOL_BYTES  # recent writes are in the page cache
 
     def read(self, offset: int, length: int) -> bytes:
         return self._scratch.read(self._start + offset, min(length, self.length - offset))
@@ -93,7 +98,7 @@ def _memory_file() -> int:
 def _failed(error: OSError) -> NoSpace | DiskFailed:
     kind = NoSpace if error.errno in (errno.ENOSPC, errno.EDQUOT) else DiskFailed
     return kind(
-        f"cannot keep what was written until it is in the grid: {error.strerror}",
+        f"cannot buffer the changes in a temporary file: {error.strerror}",
         tempfile.gettempdir() if has_temp_folder() else "memory",
-        advice="make room there, or set TMPDIR",
+        advice="free up space there, or set TMPDIR",
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.client.local.target import SmallFile, write_small
 from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
@@ -14,13 +14,13 @@ BATCH_SIZE = 64
 """The batch size. Files that arrive while the disk is syncing wait for the next batch."""
 
 
-class _Save(Asked[bool]):
+class _Save(PendingRequest[bool]):
     def __init__(self, file: SmallFile) -> None:
         super().__init__()
         self.file = file
 
 
-class Saves:
+class SaveBatcher:
     """The write queue of one download, so that a hung disk does not block other downloads.
 
     As an asynchronous context manager it fails the pending writes on exit.
@@ -29,12 +29,12 @@ class Saves:
     def __init__(self, runtime: Runtime) -> None:
         self.runtime = runtime
         self._tasks = Tasks("writing small files")
-        self._batches: Batches[_Save] = Batches(
+        self._batches: Batcher[_Save] = Batcher(
             runtime.clock,
             self._tasks,
             lambda waiting: min(len(waiting), BATCH_SIZE),
             self._write,
-            most_in_flight=1,
+            max_in_flight=1,
         )
 
     async def save(self, file: SmallFile) -> bool:
@@ -46,7 +46,7 @@ class Saves:
         self._batches.add(save)
         return await save.answer
 
-    async def __aenter__(self) -> Saves:
+    async def __aenter__(self) -> SaveBatcher:
         return self
 
     async def __aexit__(self, *error: object) -> None:

@@ -31,7 +31,7 @@ WITH_R = "upload it with -r"
 T = TypeVar("T")
 
 
-class Whole(NamedTuple):
+class LoadedFile(NamedTuple):
     """The content and status of a small file that was read in one call."""
 
     data: bytes
@@ -51,7 +51,7 @@ def is_stream(path: Path) -> bool:
     return not (stat.S_ISREG(mode) or stat.S_ISDIR(mode))
 
 
-def open_source(path: Path, *, is_file: bool = False) -> Whole | LocalSource | BinaryIO:
+def open_source(path: Path, *, is_file: bool = False) -> LoadedFile | LocalSource | BinaryIO:
     """Open a path for upload as a loaded small file, a larger file or a stream.
 
     :param is_file: whether the path was a regular file when its folder was listed. If so, a pipe or
@@ -75,7 +75,7 @@ def open_source(path: Path, *, is_file: bool = False) -> Whole | LocalSource | B
         data = source.read(0, source.size)
         if source.check_whole() and source.read(0, source.size) != data:
             raise source.changed("the file changed during the upload")
-        return Whole(data, source.info)
+        return LoadedFile(data, source.info)
     finally:
         source.close()
 
@@ -97,9 +97,9 @@ def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[lis
         yield group
 
 
-def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:
+def read_small(paths: Sequence[Path]) -> list[LoadedFile | GridError | None]:
     """Return the content or error of each file, or None if it is not a small file."""
-    found: list[Whole | GridError | None] = []
+    found: list[LoadedFile | GridError | None] = []
     for path in paths:
         if (whole := _read_unchanged(path)) is not None:
             found.append(whole)
@@ -109,7 +109,7 @@ def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:
         except GridError as error:
             found.append(error)
             continue
-        if isinstance(source, Whole):
+        if isinstance(source, LoadedFile):
             found.append(source)
         else:
             source.close()
@@ -117,7 +117,7 @@ def read_small(paths: Sequence[Path]) -> list[Whole | GridError | None]:
     return found
 
 
-def _read_unchanged(path: Path) -> Whole | None:
+def _read_unchanged(path: Path) -> LoadedFile | None:
     """Read a small, unchanging file with few system calls.
 
     Return None in every other case, which :func:`open_source` then handles.
@@ -135,7 +135,7 @@ def _read_unchanged(path: Path) -> Whole | None:
     except OSError:
         return None
     is_still = info.st_mtime_ns == before.st_mtime_ns
-    return Whole(data, info) if is_still and len(data) == info.st_size else None
+    return LoadedFile(data, info) if is_still and len(data) == info.st_size else None
 
 
 def _stable_stat(fd: int) -> os.stat_result:

@@ -28,7 +28,7 @@ from filegrid.runtime import Bytes
 from filegrid.storage.disk import pwrite_all, start_writeback, sync_folder
 
 
-class Like(NamedTuple):
+class TargetOptions(NamedTuple):
     """The attributes and options of a downloaded file.
 
     :ivar mode: the permission bits; None for the default of a new file.
@@ -46,7 +46,7 @@ class Like(NamedTuple):
     resumes: str = ""
 
 
-DEFAULT_OPTIONS = Like()
+DEFAULT_OPTIONS = TargetOptions()
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class SmallFile:
     data: Bytes
     overwrite: bool
     token: str
-    like: Like = DEFAULT_OPTIONS
+    like: TargetOptions = DEFAULT_OPTIONS
 
 
 def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:

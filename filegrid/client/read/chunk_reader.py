@@ -1,30 +1,30 @@
-"""A range of one chunk, from whichever replica gives it whole."""
+"""Read a range of one stored chunk, failing over between its replicas."""
 
 from __future__ import annotations
 
-from filegrid.client.read.manifest import Manifest, Placed
-from filegrid.client.read.source import Source
+from filegrid.client.read.manifest import LocatedChunk, Manifest
+from filegrid.client.read.source import ReplicaSource
 from filegrid.client.rpc.session import SEE_STATUS
-from filegrid.client.servers.context import MAX_TICKETS, Context
+from filegrid.client.servers.context import MAX_TICKETS, ClientContext
 from filegrid.errors import DeadlineExceeded, GridError, IntegrityError, TicketRefused
 from filegrid.model import BLOCK_BYTES, ChunkId, blocks_in
 from filegrid.protocol.wire import head_pb2 as wire
 
 _USABLE = {wire.REPLICA_STATE_GOOD: 0, wire.REPLICA_STATE_SUSPECT: 1}
-"""Replicas worth trying, and which first."""
+"""The replica states worth trying, with their order of preference."""
 
 
 class ChunkReader:
-    """Verified bytes in order; whenever a replica fails, the next one goes on where it stopped.
+    """A reader of verified bytes. If a replica fails, the next one continues at the same offset.
 
-    :param path: of the file, for errors.
-    :param index: which of its chunks.
-    :param part: the part of that chunk which is read, where it is made of parts.
+    :param path: the file's path, for error messages.
+    :param index: the chunk's index in the file.
+    :param part: the id of the extent to read, if the chunk consists of extents.
     """
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         manifest: Manifest,
         path: str,
         index: int,
@@ -40,21 +40,21 @@ class ChunkReader:
         self._at = start
         self._end = end
         self._patience = context.session.patience()
-        self._tried: list[Source] = []
-        self._placed: Placed
-        self._source: Source | None = None
-        self._refusals = 0  # of tickets, since something came
+        self._tried: list[ReplicaSource] = []
+        self._placed: LocatedChunk
+        self._source: ReplicaSource | None = None
+        self._refusals = 0  # ticket refusals since the last successful read
 
     async def batch(self) -> list[memoryview]:
-        """The next bytes, in one or more pieces; none at the end.
+        """Return the next bytes as one or more pieces, or an empty list at the end.
 
-        :raises IntegrityError: where every replica is corrupt.
-        :raises Unavailable: where none could be read while the patience lasted.
-        :raises ContentCollected: where this version of the file has been removed for good.
-        :raises MadeWhole: where the chunk is not made of parts any more.
-        :raises TicketRefused: where the head's tickets do not open it.
+        :raises IntegrityError: if every replica is corrupt.
+        :raises Unavailable: if no replica could be read within the retry budget.
+        :raises ContentCollected: if this version of the file has been purged.
+        :raises ExtentsMerged: if the extent is no longer part of the chunk.
+        :raises TicketRefused: if the servers keep refusing the leader's tickets.
         """
-        self._patience.renew()  # nobody waited since the last one
+        self._patience.renew()  # the caller's time between reads does not count
         while self._at < self._end:
             source = self._source or await self._begin()
             try:
@@ -77,14 +77,14 @@ class ChunkReader:
         return []
 
     def close(self) -> None:
-        """Nothing more is wanted."""
+        """Cancel the read."""
         if self._source is not None:
             self._source.drop()
 
     def _renew_ticket(self, refusal: TicketRefused) -> None:
-        """It has ended: the head may give another one.
+        """Arrange for an expired ticket to be replaced.
 
-        :raises TicketRefused: where it has, and none is any better.
+        :raises TicketRefused: if the replacements were refused too.
         """
         self._refusals += 1
         if self._refusals >= MAX_TICKETS:
@@ -92,7 +92,7 @@ class ChunkReader:
         self._manifest.renew(self._placed)
         self._tried = [one for one in self._tried if not isinstance(one.failure, TicketRefused)]
 
-    async def _begin(self) -> Source:
+    async def _begin(self) -> ReplicaSource:
         while True:
             self._placed = await self._find()
             usable = self._usable()
@@ -101,29 +101,29 @@ class ChunkReader:
                 return self._source
             await self._wait(self._placed)
 
-    async def _find(self) -> Placed:
+    async def _find(self) -> LocatedChunk:
         if self._part is None:
             return await self._manifest.placed(self._index)
         return await self._manifest.part(self._index, self._part)
 
-    def _another(self, late: set[str]) -> Source | None:
-        """One beside those that are late, where there is one with nothing against it."""
+    def _another(self, late: set[str]) -> ReplicaSource | None:
+        """Return a source for a hedged read, on a healthy server that is not in `late`, or None."""
         avoided = self._avoided() | late
         for replica in self._usable():
             if replica.state == wire.REPLICA_STATE_GOOD and replica.server not in avoided:
                 return self._source_of(replica)
         return None
 
-    def _source_of(self, replica: wire.Replica) -> Source:
+    def _source_of(self, replica: wire.Replica) -> ReplicaSource:
         chunk = self._placed.chunk
         start = self._at - self._at % BLOCK_BYTES
         end = min(blocks_in(self._end) * BLOCK_BYTES, chunk.length)
-        source = Source(self._context, replica, chunk, start, end, self._placed.ticket)
+        source = ReplicaSource(self._context, replica, chunk, start, end, self._placed.ticket)
         self._tried.append(source)
         return source
 
     def _usable(self) -> list[wire.Replica]:
-        """The replicas worth trying, the best first."""
+        """Return the replicas worth trying, best first."""
         failed = self._failures()
         avoided = self._avoided()
         distant = self._context.short_circuit.distant()
@@ -142,17 +142,17 @@ class ChunkReader:
         return sorted(usable, key=merit)
 
     def _avoided(self) -> set[str]:
-        return self._context.unreadable.servers() | self._context.hedges.owing()
+        return self._context.unreadable.servers() | self._context.hedges.late_servers()
 
     def _failures(self) -> dict[str, GridError]:
         return {
             source.asked: source.failure for source in self._tried if source.failure is not None
         }
 
-    async def _wait(self, placed: Placed) -> None:
-        """Every replica that is known failed: let the head say again where they are.
+    async def _wait(self, placed: LocatedChunk) -> None:
+        """Back off after all known replicas have failed, then look up their locations again.
 
-        :raises IntegrityError: where there is nothing to wait for.
+        :raises IntegrityError: if all replicas are corrupt, so that waiting cannot help.
         """
         corrupt = {
             server
@@ -164,9 +164,8 @@ class ChunkReader:
             for replica in placed.replicas
             if replica.state == wire.REPLICA_STATE_CORRUPT
         }
-        # Of those that cannot be reached, or are on servers that are down, nobody knows anything;
-        # nor of what is on lost disks.
-        hope = (
+        # A good replica may still exist on a server that is unreachable or down, or on a lost disk.
+        may_recover = (
             placed.incomplete
             or placed.lost_disks
             or _down(placed)
@@ -175,12 +174,12 @@ class ChunkReader:
                 for replica in placed.replicas
             )
         )
-        if known_corrupt and not hope:
+        if known_corrupt and not may_recover:
             raise IntegrityError(
-                f"no good replica of chunk {self._index} is left"
-                f" (corrupt on {', '.join(sorted(known_corrupt))})",
+                f"no good replica of chunk {self._index} is left (corrupt on "
+                f"{', '.join(sorted(known_corrupt))})",
                 self._path,
-                advice="restore the file from elsewhere",
+                advice="restore the file from another copy",
             )
         if not await self._patience.pause():
             raise self._gave_up()
@@ -188,26 +187,26 @@ class ChunkReader:
         self._tried = [source for source in self._tried if source.asked in corrupt]
 
     def _gave_up(self) -> DeadlineExceeded:
-        reasons = {one.asked: "it does not answer" for one in self._tried}
+        reasons = {one.asked: "no reply" for one in self._tried}
         reasons |= {server: why.what for server, why in self._failures().items()}
-        reasons |= dict.fromkeys(_down(self._placed), "it is down")
-        reasons |= dict.fromkeys(self._placed.lost_disks, "it has lost a disk")
+        reasons |= dict.fromkeys(_down(self._placed), "the server is down")
+        reasons |= dict.fromkeys(self._placed.lost_disks, "the server has lost a disk")
         why = "; ".join(f"{server}: {reason}" for server, reason in reasons.items())
-        what = f"no replica of chunk {self._index} can be read ({why or 'none is known'})"
+        what = f"no replica of chunk {self._index} can be read ({why or 'no replica is known'})"
         return DeadlineExceeded(what, self._path, advice=SEE_STATUS)
 
 
-def _down(placed: Placed) -> list[str]:
+def _down(placed: LocatedChunk) -> list[str]:
     return [one.server for one in placed.replicas if one.state == wire.REPLICA_STATE_MISSING]
 
 
-def _part(pieces: list[memoryview], skip: int, most: int) -> list[memoryview]:
-    """What the pieces hold behind the first `skip` bytes, up to `most` bytes of it."""
+def _part(pieces: list[memoryview], skip: int, limit: int) -> list[memoryview]:
+    """Return up to `limit` bytes of the pieces, starting after the first `skip` bytes."""
     part = []
     for piece in pieces:
-        wanted = piece[skip : skip + most]
+        wanted = piece[skip : skip + limit]
         skip = max(0, skip - len(piece))
-        most -= len(wanted)
+        limit -= len(wanted)
         if wanted:
             part.append(wanted)
     return part

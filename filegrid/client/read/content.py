@@ -8,8 +8,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from filegrid.client.read.manifest import Manifest
 from filegrid.client.read.reader import AHEAD_BYTES, SEGMENT_BYTES, Reader
-from filegrid.client.read.span import Span
-from filegrid.client.servers.context import Context
+from filegrid.client.read.span import SpanReader
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import Stat
 from filegrid.errors import IsAFolder
 from filegrid.model import digests_of
@@ -17,45 +17,47 @@ from filegrid.protocol.wire import head_pb2 as wire
 
 
 class Content:
-    """The version of a file that had the path when it was looked up (R19).
+    """One version of a file, open for reading; get one from `GridClient.open_read`.
 
-    :ivar stat: of that version.
-    :ivar given: all of a short file, where it came along and is what the file's digest says.
-        Otherwise None, and reading gets it, or tells what is wrong.
+    It remains the same version even if the path is replaced or removed (R19).
+
+    :ivar stat: the :class:`Stat` of the version.
+    :ivar given: the file's verified inline data, if it came with the lookup. Otherwise None, and a
+        read fetches the data or raises the error.
     :ivar takes_parts: whether the head allows an append to add an extent to the last chunk.
-    :param first_page: of the manifest, where it is known already.
+    :param first_page: the first page of the manifest, if it is already known.
     """
 
     def __init__(
-        self, context: Context, stat: Stat, first_page: wire.ManifestPage | None = None
+        self, context: ClientContext, stat: Stat, first_page: wire.ManifestPage | None = None
     ) -> None:
         self.stat = stat
         self.takes_parts = False
-        self.given = _whole(stat, first_page)
+        self.given = _inline_content(stat, first_page)
         self._context = context
         self._first_page = first_page
 
     @cached_property
     def manifest(self) -> Manifest:
-        """Its chunks; nobody asks for those of a short file that came along."""
+        """The file's manifest, created lazily because inline files rarely need it."""
         return Manifest(self._context.session, self.stat, self._first_page, takes_data=True)
 
     @property
     def clock(self) -> IReactorTime:
-        """By which it is read."""
+        """The clock that times the reads."""
         return self._context.runtime.clock
 
     async def pread(self, offset: int, length: int) -> bytes:
-        """The bytes from `offset` on, up to `length`; fewer only at the end of the file.
+        """Read up to `length` bytes at `offset`; fewer only at the end of the file.
 
-        :raises IntegrityError: where every replica is corrupt.
-        :raises Unavailable: where no replica could be read while the patience lasted.
-        :raises ContentCollected: where this version has been removed for good.
+        :raises IntegrityError: if every replica of a chunk is corrupt.
+        :raises Unavailable: if no replica could be read within the timeout.
+        :raises ContentCollected: if this version has been purged.
         """
         return b"".join(await self.pieces(offset, length))
 
     async def pieces(self, offset: int, length: int) -> list[memoryview]:
-        """As :meth:`pread`, in as many pieces as they come."""
+        """Read up to `length` bytes at `offset` as a list of pieces, which avoids a copy."""
         if self.given is not None and offset >= 0 <= length:
             return [memoryview(self.given)[offset : offset + length]]
         reader = self._short_reader(offset, length) or self.reader(offset, length)
@@ -68,8 +70,8 @@ class Content:
             raise
         return pieces
 
-    def _short_reader(self, offset: int, length: int) -> Span | None:
-        """Of a range within one chunk that is too short to be worth reading ahead."""
+    def _short_reader(self, offset: int, length: int) -> SpanReader | None:
+        """Return a reader without read-ahead if the range is short and within one chunk."""
         end = min(self.stat.size, offset + length)
         if not 0 <= offset < end <= offset + SEGMENT_BYTES:
             return None
@@ -81,19 +83,21 @@ class Content:
     def reader(
         self, offset: int = 0, length: int | None = None, *, ahead_bytes: int = AHEAD_BYTES
     ) -> Reader:
-        """The bytes from `offset` on in order, up to `length` or to the end of the file.
+        """Return a sequential reader with read-ahead.
 
-        :param ahead_bytes: as of :class:`Reader`.
+        :param offset: the position of the first byte.
+        :param length: the maximum number of bytes; None reads to the end of the file.
+        :param ahead_bytes: the read-ahead size, a multiple of 128 KiB.
         """
         if offset < 0 or (length is not None and length < 0):
-            raise ValueError("offset and length are not negative")
+            raise ValueError("offset and length must not be negative")
         end = self.stat.size if length is None else min(self.stat.size, offset + length)
         return Reader(self.chunk_reader, self.stat.chunk_bytes, offset, end, ahead_bytes)
 
-    def chunk_reader(self, index: int, start: int = 0, end: int | None = None) -> Span:
-        """The bytes of chunk `index` from `start` to before `end`, or to its own end."""
+    def chunk_reader(self, index: int, start: int = 0, end: int | None = None) -> SpanReader:
+        """Return a reader of chunk `index` from `start` up to `end`, or to the chunk's end."""
         length = min(self.stat.chunk_bytes, self.stat.size - index * self.stat.chunk_bytes)
-        return Span(
+        return SpanReader(
             self._context,
             self.manifest,
             self.stat.path,
@@ -103,7 +107,7 @@ class Content:
         )
 
 
-async def open_content(context: Context, path: str) -> Content:
+async def open_content(context: ClientContext, path: str) -> Content:
     """Open the version that a file has now.
 
     :raises NoSuchPath: if the path does not exist.
@@ -118,7 +122,7 @@ async def open_content(context: Context, path: str) -> Content:
     return content
 
 
-async def look_up(context: Context, path: str) -> Stat:
+async def look_up(context: ClientContext, path: str) -> Stat:
     """Return the current state of a path.
 
     :raises NoSuchPath: if the path does not exist.
@@ -126,8 +130,8 @@ async def look_up(context: Context, path: str) -> Stat:
     return Stat.from_wire(await context.lookups.find(path))
 
 
-def _whole(stat: Stat, page: wire.ManifestPage | None) -> bytes | None:
-    """The contents, where this page has all of them."""
+def _inline_content(stat: Stat, page: wire.ManifestPage | None) -> bytes | None:
+    """Return the file's content if the page has all of it inline and its digest matches."""
     chunks = page.chunks if page is not None else ()
     data = chunks[0].data if chunks else b""
     if len(data) != stat.size:

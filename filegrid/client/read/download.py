@@ -1,4 +1,4 @@
-"""A file of the grid into a file of this machine."""
+"""Download a grid file to a local file or stream."""
 
 from __future__ import annotations
 
@@ -9,9 +9,15 @@ from typing import BinaryIO
 
 from filegrid.client.core.window import Window
 from filegrid.client.local.partial_file import TOKEN_LETTERS
-from filegrid.client.local.save_batches import Saves
+from filegrid.client.local.save_batches import SaveBatcher
 from filegrid.client.local.streams import local_errors, write_all
-from filegrid.client.local.target import DEFAULT_OPTIONS, Like, LocalTarget, SmallFile, open_target
+from filegrid.client.local.target import (
+    DEFAULT_OPTIONS,
+    LocalTarget,
+    SmallFile,
+    TargetOptions,
+    open_target,
+)
 from filegrid.client.read.content import Content
 from filegrid.errors import DiskFailed, IntegrityError, NoSpace
 from filegrid.model import BLOCK_BYTES, digest_over
@@ -19,10 +25,12 @@ from filegrid.net.tasks import release_if_cancelled
 from filegrid.runtime import Runtime
 
 CHUNKS_IN_FLIGHT = 3
-"""From different servers as a rule, each with a few MiB in memory."""
+"""The number of chunks downloaded at once, usually from different servers. Each buffers a few
+MiB.
+"""
 
 SMALL_BYTES = BLOCK_BYTES
-"""A file up to this length is written at once, together with others."""
+"""The largest file that is read in one call and written in a batch with others."""
 
 CLEAN_UP_BYTES = 4 * 1024 * 1024
 """A download of this size or more looks for part files of earlier attempts. That lists the folder,
@@ -32,7 +40,7 @@ Moved = Callable[[int], None]
 
 
 async def to_path(
-    saves: Saves,
+    saves: SaveBatcher,
     content: Content,
     path: Path,
     *,
@@ -41,18 +49,18 @@ async def to_path(
     is_exact: bool = False,
     kept: Moved = lambda length: None,
 ) -> None:
-    """Fetch all of `content` into the file `path`, which appears whole or not at all.
+    """Download `content` to the local file `path`, which appears atomically.
 
-    A twin of several chunks that was interrupted is gone on with.
+    An exact copy of a file with several chunks resumes after an interruption.
 
-    :param overwrite: whether a file that is there may be replaced.
-    :param moved: told how many more bytes were written.
-    :param is_twin: as of :class:`Like`.
-    :param kept: told how many bytes were there already.
-    :raises GridError: why it could not be; the old file is as it was.
+    :param overwrite: whether an existing file may be replaced.
+    :param moved: called with each further number of bytes written.
+    :param is_exact: whether to reproduce the mode and time, and replace a link or device at `path`.
+    :param kept: called with the number of bytes reused from an interrupted download.
+    :raises GridError: if the download fails. An existing file is left unchanged.
     """
     runtime = saves.runtime
-    like = Like(content.stat.mode, content.stat.dated_ns, is_exact)
+    like = TargetOptions(content.stat.mode, content.stat.dated_ns, is_exact)
     if content.stat.size <= SMALL_BYTES:
         data = await content.pread(0, content.stat.size)
         await _check(content)
@@ -83,15 +91,15 @@ async def to_path(
 async def open_for(
     runtime: Runtime, path: Path, *, overwrite: bool, like: Like = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
-    """As :func:`open_target`; where nobody waits for it any more when it comes, nothing is left."""
+    """Run :func:`open_target` in a thread, and clean up its result if the caller is cancelled."""
     token = new_token(runtime)
     opening = runtime.threads.run(
         lambda: open_target(path, overwrite=overwrite, token=token, like=like)
     )
-    return await release_if_cancelled(opening, _let_go)
+    return await release_if_cancelled(opening, _discard)
 
 
-def _let_go(target: LocalTarget | BinaryIO) -> None:
+def _discard(target: LocalTarget | BinaryIO) -> None:
     if isinstance(target, LocalTarget):
         target.discard()
     else:
@@ -103,7 +111,7 @@ def new_token(runtime: Runtime) -> str:
 
 
 async def to_stream(runtime: Runtime, content: Content, stream: BinaryIO, moved: Moved) -> None:
-    """Write all of `content` to a file object, in order, in a thread."""
+    """Write `content` to a file object in order, from a worker thread."""
     reader = content.reader()
     try:
         while pieces := await reader.batch():
@@ -142,10 +150,10 @@ async def _fill(
 
 
 async def _check(content: Content) -> None:
-    """:raises IntegrityError: where the manifest is not that of the file."""
+    """Raise IntegrityError if the manifest's chunk digests do not match the file's digest."""
     digest = digest_over(await content.manifest.digests(content.stat.chunk_count))
     if digest.hex() != content.stat.digest:
-        raise IntegrityError("its chunks do not make up its digest", content.stat.path)
+        raise IntegrityError("the file's chunks do not match its digest", content.stat.path)
 
 
 def _write(stream: BinaryIO, pieces: list[memoryview]) -> None:

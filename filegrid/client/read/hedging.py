@@ -1,9 +1,8 @@
-"""Hedging: a second replica is asked for bytes that are late, and the first answer is taken.
+"""Hedged reads: if a replica is late, ask a second one and use the first reply.
 
-A replica that stalls costs its readers a fraction of a second then, instead of the seconds after
-which it has failed. Second requests are few, so that a grid that is slow as a whole is not asked
-for twice as much. The first replica is still waited for, though not by the reader: how late it is,
-or that it failed, is what shows that its server is ill.
+A stalled replica then costs a fraction of a second instead of a timeout of several seconds. Hedges
+are throttled, so that a grid that is slow everywhere does not get twice the load. The first request
+continues in the background, because its delay or failure shows that the server is unhealthy.
 """
 
 from __future__ import annotations
@@ -18,8 +17,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from filegrid.client.core.replies import Answers
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.replies import ReplyCollector
+from filegrid.client.core.retry import RetryBudget
 from filegrid.client.servers.latencies import Latencies
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.net.tasks import Tasks
@@ -28,19 +27,19 @@ from filegrid.trace import Trace, current, enter, leave
 _Blocks = list[memoryview]
 
 MIN_LATE_SECONDS = 0.25
-"""Far above what a disk takes that has to seek, or a server that is busy."""
+"""The minimum delay before a hedge, well above that of a disk seek or a busy server."""
 
 LATE_FACTOR = 4.0
-"""Times as long as other servers take."""
+"""A read is late after this multiple of the other servers' latency."""
 
 UNKNOWN_LATE_SECONDS = 1.0
-"""Where too few other servers are known."""
+"""The delay before a hedge if too few other servers have been measured."""
 
-SHARE = 0.1
-"""Of all requests, those that may be followed by a second one."""
+HEDGE_FRACTION = 0.1
+"""The fraction of requests that may be hedged."""
 
-MAX_SAVED = 10.0
-"""Second requests in a row, after many requests that needed none."""
+MAX_HEDGE_BURST = 10.0
+"""The largest burst of hedges, which is the capacity of the token bucket."""
 
 
 class BlockSource(Protocol):
@@ -63,38 +62,39 @@ S = TypeVar("S", bound=BlockSource)
 
 
 class Hedges:
-    """The second requests of a client, and the first ones that it still waits for."""
+    """A client's hedging budget, and the late requests that are still outstanding."""
 
     def __init__(self, clock: IReactorTime, latencies: Latencies) -> None:
         self._clock = clock
         self._latencies = latencies
-        self._saved = MAX_SAVED
-        self._owing: Counter[str] = Counter()
-        self._tasks = Tasks("waiting for a replica that is late")
+        self._tokens = MAX_HEDGE_BURST
+        self._outstanding: Counter[str] = Counter()
+        self._tasks = Tasks("waiting for a late replica")
 
-    def owing(self) -> set[str]:
-        """Servers that were late and have not answered yet."""
-        return {server for server, count in self._owing.items() if count}
+    def late_servers(self) -> set[str]:
+        """Return the servers that were late and have not replied yet."""
+        return {server for server, count in self._outstanding.items() if count}
 
     async def next(
-        self, first: S, another: Callable[[set[str]], S | None], patience: Patience
+        self, first: S, another: Callable[[set[str]], S | None], patience: RetryBudget
     ) -> tuple[S, _Blocks]:
-        """The next blocks of a source, or of another one where it is late; and of which.
+        """Read the next blocks, hedging if `first` is late. Return the winning source and its
+        blocks.
 
-        :param another: one that would begin at the same place, on none of these servers.
-        :raises DeadlineExceeded: where none have come when the patience ends.
-        :raises GridError: where nobody who was asked has them.
+        :param another: returns a source at the same offset that is on none of the given servers.
+        :raises DeadlineExceeded: if no data arrives within the retry budget.
+        :raises GridError: if all sources fail.
         """
         answer = Deferred.fromCoroutine(first.next())
         if answer.called:
             return first, await answer
-        self._saved = min(MAX_SAVED, self._saved + SHARE)
+        self._tokens = min(MAX_HEDGE_BURST, self._tokens + HEDGE_FRACTION)
         race = _Race(self._clock.seconds(), first, answer)
-        look = partial(self._late, race, another, patience, current())
-        race.timer = self._clock.callLater(MIN_LATE_SECONDS, look)
+        check = partial(self._late, race, another, patience, current())
+        race.timer = self._clock.callLater(MIN_LATE_SECONDS, check)
         won = await race.over
         for source, owed in race.left.items():
-            self._owing[source.server] += 1
+            self._outstanding[source.server] += 1
             self._tasks.begin(self._wait_for(source, owed))
         return won
 
@@ -102,12 +102,13 @@ class Hedges:
         self,
         race: _Race[S],
         another: Callable[[set[str]], S | None],
-        patience: Patience,
+        patience: RetryBudget,
         trace: Trace | None,
     ) -> None:
-        """Nobody has answered; ask another one, if it is time.
+        """Check a race that has no winner yet, and start a hedged read if one is due.
 
-        As long as bytes come it is not late: on a slow link they would come no sooner from others.
+        A source that is still receiving data is not late, because on a slow link another would be
+        no faster.
         """
         now = self._clock.seconds()
         moved_bytes = sum(source.moved_bytes for source in race.left)
@@ -115,7 +116,7 @@ class Hedges:
             race.moved_bytes = moved_bytes
             patience.renew()
         if not patience.left_seconds:
-            race.fail(Failure(DeadlineExceeded("nothing came in time")))
+            race.fail(Failure(DeadlineExceeded("no data arrived before the timeout")))
             return
         received_bytes = sum(source.received_bytes for source in race.left)
         if received_bytes != race.received_bytes:
@@ -123,34 +124,32 @@ class Hedges:
         usual = self._latencies.elsewhere(race.first.server)
         seconds = UNKNOWN_LATE_SECONDS if usual is None else LATE_FACTOR * usual
         late_at = race.silent_since + max(MIN_LATE_SECONDS, seconds)
-        may_ask = late_at <= now and self._saved >= 1.0
+        may_ask = late_at <= now and self._tokens >= 1.0
         asked = {source.server for source in race.left}
         if may_ask and (next_one := another(asked)) is not None:
-            self._saved -= 1.0
+            self._tokens -= 1.0
             race.silent_since = now
             token = enter(trace)
             race.wait_for(next_one, Deferred.fromCoroutine(next_one.next()))
             leave(token)
         if not race.over.called:
             seconds = late_at - now if late_at > now else MIN_LATE_SECONDS
-            look = partial(self._late, race, another, patience, trace)
-            race.timer = self._clock.callLater(min(seconds, patience.left_seconds), look)
+            check = partial(self._late, race, another, patience, trace)
+            race.timer = self._clock.callLater(min(seconds, patience.left_seconds), check)
 
     async def close(self) -> None:
-        """Wait for nobody any more."""
+        """Stop waiting for late replicas."""
         await self._tasks.stop()
 
     async def _wait_for(self, source: BlockSource, answer: Deferred[_Blocks]) -> None:
-        with suppress(GridError):  # the source tells
+        with suppress(GridError):  # the source reports its own failure
             await answer
         source.drop()
-        self._owing[source.server] -= 1
+        self._outstanding[source.server] -= 1
 
 
-class _Race(Answers[S, _Blocks, tuple[S, _Blocks]]):
-    """Sources that were asked for the same blocks: over with the first that has them, or where the
-    last one has failed.
-    """
+class _Race(ReplyCollector[S, _Blocks, tuple[S, _Blocks]]):
+    """A race between sources of the same blocks. It ends when one succeeds or all have failed."""
 
     def __init__(self, now: float, first: S, answer: Deferred[_Blocks]) -> None:
         super().__init__()

@@ -1,4 +1,4 @@
-"""The chunks of one version of a file, and where they are, fetched as they are needed."""
+"""The manifest of a file version: its chunks and their locations, fetched page by page."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
 
-from filegrid.client.core.lock import Turns
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.lock import IterativeLock
+from filegrid.client.core.retry import RetryBudget
 from filegrid.client.rpc.session import Session
 from filegrid.client.stat import Stat
 from filegrid.errors import IntegrityError, MalformedFrame
@@ -17,38 +17,38 @@ from filegrid.model import BLOCK_BYTES, Chunk, ChunkId, ChunkLayout, Digest, dig
 from filegrid.protocol.wire import head_pb2 as wire
 
 PAGE_CHUNKS = 512
-"""Chunks in one answer, with their replicas some 100 KiB."""
+"""The number of chunks in one page, which is about 100 KiB with their replicas."""
 
 MAX_PAGES = 8
-"""Pages kept: a sequential reader needs one or two."""
+"""The number of cached pages. A sequential reader needs one or two."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Placed:
-    """A chunk, and its replicas as far as the head knows them."""
+class LocatedChunk:
+    """A chunk or extent, with its replicas as the leader knows them."""
 
     chunk: Chunk
-    """Without an id where it is made of parts."""
+    """The chunk's length and digest. Its id is empty unless the layout is STORED."""
     layout: ChunkLayout = ChunkLayout.STORED
     """INLINE whenever the head sent the data, even if chunk servers store it as well."""
     replicas: Sequence[wire.Replica]
     incomplete: bool
-    """Some server has not said yet what it holds: a replica may be missing here."""
+    """Whether a server has not reported its chunks yet, so that a replica may be unlisted."""
     lost_disks: Sequence[str]
-    """Servers with disks that are away, and may have a replica there."""
+    """The servers with unavailable disks, which may hold a replica."""
     index: int
-    """Which chunk of the file it is, or is a part of."""
+    """The index in the file of this chunk, or of the chunk that contains this extent."""
     start: int = 0
-    """Where a part begins in that chunk."""
+    """The offset of an extent within its chunk."""
     ticket: bytes = b""
-    """Opens it at the chunk servers, for some minutes; empty where none is needed."""
+    """The ticket that authorizes reads for a few minutes; empty if none is required."""
     data: bytes = b""
-    """All of it, checked, where the head has it at hand; nothing else is known of it then."""
-    parts: Sequence[Placed] = ()
-    """In order; each counts up to where the next one begins."""
+    """The verified inline data, if the head sent it. No replicas are listed then."""
+    parts: Sequence[LocatedChunk] = ()
+    """The extents in order. Each is valid up to the start of the next."""
 
     @property
-    def stored(self) -> Sequence[Placed]:
+    def stored(self) -> Sequence[LocatedChunk]:
         """The stored chunks that hold this chunk's bytes, in order."""
         match self.layout:
             case ChunkLayout.STORED:
@@ -58,23 +58,23 @@ class Placed:
             case ChunkLayout.INLINE:
                 return ()
 
-    def ranges(self) -> Iterator[tuple[Placed, int]]:
-        """Each part, and where in this chunk it ends to count."""
+    def ranges(self) -> Iterator[tuple[LocatedChunk, int]]:
+        """Return each extent with the offset in this chunk up to which it is valid."""
         ends = extent_ends([part.start for part in self.parts], self.chunk.length)
         return zip(self.parts, ends, strict=True)
 
 
-class MadeWhole(Exception):
-    """The chunk is not made of parts any more: look at it again."""
+class ExtentsMerged(Exception):
+    """An extent is no longer part of its chunk, so the chunk must be looked up again."""
 
 
 class Manifest:
-    """The chunks of one content. They never change; where they are does (R19).
+    """The chunks of one file version. The chunks never change, but their locations do (R19).
 
-    :param first_page: where it is known already.
-    :param takes_data: whether contents may come along that are on no chunk server yet: who wants
-        to know of replicas waits until they are.
-    :param patience: for that; None for the client's usual one.
+    :param first_page: the first page, if it is already known.
+    :param takes_data: whether to accept inline data. If false, the head replies only once the data
+        has been flushed and has replicas.
+    :param retry_budget: the budget for fetching pages; None for the client's default.
     """
 
     def __init__(
@@ -84,7 +84,7 @@ class Manifest:
         first_page: wire.ManifestPage | None = None,
         *,
         takes_data: bool = False,
-        patience: Patience | None = None,
+        patience: RetryBudget | None = None,
     ) -> None:
         self._session = session
         self._stat = stat
@@ -92,17 +92,17 @@ class Manifest:
         self._patience = patience
         self._pages: LruCache[int, wire.ManifestPage] = LruCache(MAX_PAGES)
         if first_page is not None and not first_page.more:
-            with suppress(IntegrityError):  # it is asked for anew, and whoever reads is told
+            with suppress(IntegrityError):  # refetch the page, so that the reader gets the error
                 self._pages.put(0, self._checked(0, first_page))
 
     @cached_property
-    def _fetching(self) -> Turns:
-        return Turns()  # nobody needs it for a short file
+    def _fetching(self) -> IterativeLock:
+        return IterativeLock()  # created lazily, because inline files rarely need it
 
-    async def placed(self, index: int) -> Placed:
-        """Chunk `index` and its replicas.
+    async def placed(self, index: int) -> LocatedChunk:
+        """Return chunk `index` and its replicas.
 
-        :raises ContentCollected: where this version has been removed for good.
+        :raises ContentCollected: if this version has been purged.
         """
         number, place = divmod(index, PAGE_CHUNKS)
         page = await self._page(number)
@@ -110,7 +110,7 @@ class Manifest:
         layout = _layout_of(entry)
         if layout is ChunkLayout.STORED:
             return _placed(page, index, entry)
-        return Placed(
+        return LocatedChunk(
             chunk=Chunk(ChunkId(b""), entry.chunk.length, Digest(entry.chunk.digest)),
             layout=layout,
             replicas=(),
@@ -121,22 +121,22 @@ class Manifest:
             parts=[_placed(page, index, one, one.start) for one in entry.parts],
         )
 
-    async def part(self, index: int, chunk_id: ChunkId) -> Placed:
-        """A part of chunk `index`.
+    async def part(self, index: int, chunk_id: ChunkId) -> LocatedChunk:
+        """Return an extent of chunk `index`.
 
-        :raises MadeWhole: where that is not made of it any more.
+        :raises ExtentsMerged: if the chunk no longer has this extent.
         """
         for part in (await self.placed(index)).parts:
             if part.chunk.id == chunk_id:
                 return part
-        raise MadeWhole
+        raise ExtentsMerged
 
     def forget(self, index: int) -> None:
-        """Ask the head anew where this chunk is."""
+        """Drop a chunk's cached page, so that its locations are fetched again."""
         self._pages.pop(index // PAGE_CHUNKS)
 
-    def renew(self, placed: Placed) -> None:
-        """Its ticket has ended: ask the head for another one, unless somebody has done so."""
+    def renew(self, placed: LocatedChunk) -> None:
+        """Drop the page that holds an expired ticket, unless it has already been refreshed."""
         page = self._pages.peek(placed.index // PAGE_CHUNKS)
         if page is None:
             return
@@ -144,19 +144,19 @@ class Manifest:
         if placed.ticket in (entry.ticket, *(part.ticket for part in entry.parts)):
             self.forget(placed.index)
 
-    async def all_placed(self, end: int | None = None) -> AsyncIterator[Placed]:
-        """Every chunk in order, or those before `end`."""
+    async def all_placed(self, end: int | None = None) -> AsyncIterator[LocatedChunk]:
+        """Yield all chunks in order, or those before index `end`."""
         for index in range(self._stat.chunk_count if end is None else end):
             yield await self.placed(index)
 
-    async def all_stored(self) -> AsyncIterator[Placed]:
-        """What lies on chunk servers, in order: chunks, and the parts of those that have some."""
+    async def all_stored(self) -> AsyncIterator[LocatedChunk]:
+        """Yield the chunks and extents that are stored on chunk servers, in order."""
         async for placed in self.all_placed():
             for one in placed.stored:
                 yield one
 
     async def digests(self, end: int) -> list[Digest]:
-        """Of the chunks before `end`."""
+        """Return the digests of the chunks before index `end`."""
         return [placed.chunk.digest async for placed in self.all_placed(end)]
 
     async def _page(self, number: int) -> wire.ManifestPage:
@@ -185,15 +185,19 @@ class Manifest:
 
     def _checked(self, first: int, page: wire.ManifestPage) -> wire.ManifestPage:
         lengths = [entry.chunk.length for entry in page.chunks]
-        if lengths != self._lengths(first) or not all(map(_add_up, page.chunks)):
-            raise MalformedFrame("the head's manifest does not add up to the file", self._stat.path)
+        if lengths != self._lengths(first) or not all(map(_is_consistent, page.chunks)):
+            raise MalformedFrame(
+                "the manifest from the head does not match the file's size", self._stat.path
+            )
         for entry in page.chunks:
             if entry.data and digest_of(entry.data) != entry.chunk.digest:
-                raise IntegrityError("the head gave other bytes than were written", self._stat.path)
+                raise IntegrityError(
+                    "the inline data from the head does not match its digest", self._stat.path
+                )
         return page
 
     def _lengths(self, first: int) -> list[int]:
-        """What the chunks of the page that begins at `first` must have."""
+        """Return the expected chunk lengths of the page that starts at index `first`."""
         chunk_bytes, size = self._stat.chunk_bytes, self._stat.size
         end = min(first + PAGE_CHUNKS, self._stat.chunk_count)
         return [min(chunk_bytes, size - index * chunk_bytes) for index in range(first, end)]
@@ -211,8 +215,8 @@ def _placed(
     index: int,
     stored: wire.PlacedChunk | wire.PlacedPart,
     start: int = 0,
-) -> Placed:
-    return Placed(
+) -> LocatedChunk:
+    return LocatedChunk(
         chunk=Chunk.from_wire(stored.chunk),
         replicas=stored.replicas,
         ticket=stored.ticket,
@@ -223,8 +227,8 @@ def _placed(
     )
 
 
-def _add_up(entry: wire.PlacedChunk) -> bool:
-    """The parts of a chunk leave no gap, and begin and end with blocks."""
+def _is_consistent(entry: wire.PlacedChunk) -> bool:
+    """Return whether an entry is consistent; extents must be block-aligned and leave no gap."""
     layout = _layout_of(entry)
     if layout is ChunkLayout.INLINE:
         return len(entry.data) == entry.chunk.length

@@ -1,4 +1,4 @@
-"""A range of a file in order, read ahead."""
+"""Read a range of a file sequentially, with read-ahead."""
 
 from __future__ import annotations
 
@@ -7,29 +7,31 @@ from collections.abc import Callable, Iterator
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.read.span import Span
+from filegrid.client.read.span import SpanReader
 
 AHEAD_BYTES = 8 * 1024 * 1024
-"""Held for whoever takes the bytes in order."""
+"""The default read-ahead size."""
 
 SEGMENT_BYTES = AHEAD_BYTES // 2
-"""Fetched by one request, half of what is read ahead: two at a time keep the network busy."""
+"""The size of one request. It is half the read-ahead, so that two requests keep the network
+busy.
+"""
 
-MAX_AHEAD = 4
-"""Requests in flight, where the chunks are short."""
+MAX_SEGMENTS_IN_FLIGHT = 4
+"""The limit on requests in flight, which applies when chunks are small."""
 
 
 class Reader:
-    """Verified bytes in order, a bounded part of them read ahead.
+    """A sequential reader of verified bytes, with bounded read-ahead.
 
-    :param open_chunk: makes the reader of (chunk, start, end in the chunk).
-    :ivar ahead_bytes: held for whoever takes them, and half as much again; a multiple of 128 KiB.
-        It may be changed at any time.
+    :param open_chunk: returns a reader for a chunk index and a start and end within that chunk.
+    :ivar ahead_bytes: the read-ahead size, a multiple of 128 KiB, which can be changed at any time.
+        The buffer may exceed it by half.
     """
 
     def __init__(
         self,
-        open_chunk: Callable[[int, int, int], Span],
+        open_chunk: Callable[[int, int, int], SpanReader],
         chunk_bytes: int,
         offset: int,
         end: int,
@@ -45,7 +47,12 @@ class Reader:
         self._ready: deque[memoryview] = deque()
 
     async def next(self) -> memoryview:
-        """The next bytes; empty at the end. Raises as :meth:`Content.pread`."""
+        """Return the next piece, which is empty at the end.
+
+        :raises IntegrityError: if every replica of a chunk is corrupt.
+        :raises Unavailable: if no replica could be read within the timeout.
+        :raises ContentCollected: if the version has been purged.
+        """
         if not self._ready:
             self._read_ahead()
             if not self._ahead:
@@ -57,21 +64,21 @@ class Reader:
         return self._ready.popleft()
 
     async def batch(self) -> list[memoryview]:
-        """The next bytes and all that are ready behind them; empty at the end."""
+        """Return the next piece and all that are ready after it, or an empty list at the end."""
         piece = await self.next()
         pieces = [piece, *self._ready] if piece else []
         self._ready.clear()
         return pieces
 
     def close(self) -> None:
-        """Nothing more is wanted."""
+        """Cancel the read-ahead."""
         while self._ahead:
             _, fetching = self._ahead.popleft()
             fetching.addErrback(lambda _: None)
             fetching.cancel()
 
     def _read_ahead(self) -> None:
-        while len(self._ahead) < MAX_AHEAD and self._ahead_bytes < self.ahead_bytes:
+        while len(self._ahead) < MAX_SEGMENTS_IN_FLIGHT and self._ahead_bytes < self.ahead_bytes:
             left = segments(self._chunk_bytes, self._offset, self._end, self.ahead_bytes // 2)
             segment = next(left, None)
             if segment is None:
@@ -94,13 +101,13 @@ class Reader:
 
 
 def segments(
-    chunk_bytes: int, offset: int, end: int, most_bytes: int = SEGMENT_BYTES
+    chunk_bytes: int, offset: int, end: int, max_bytes: int = SEGMENT_BYTES
 ) -> Iterator[tuple[int, int, int]]:
-    """Cut a range of a file into (chunk, start, end in the chunk), each of `most_bytes` at most."""
+    """Split a file range into (chunk index, start, end) segments of at most `max_bytes`."""
     while offset < end:
         index, start = divmod(offset, chunk_bytes)
-        # They end at multiples of their length, and so at the ends of blocks.
-        stop = start - start % most_bytes + most_bytes
+        # Segments end at multiples of their size, and therefore on block boundaries.
+        stop = start - start % max_bytes + max_bytes
         stop = min(stop, chunk_bytes, start + end - offset)
         yield index, start, stop
         offset += stop - start

@@ -1,8 +1,8 @@
-"""Reading a chunk from one replica: verified block by block, the sender held to our pace."""
+"""Stream a chunk from one replica, with block verification and backpressure."""
 
 from __future__ import annotations
 
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.errors import GridError, MalformedFrame
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, DIGEST_BYTES, Address, Chunk, blocks_in
@@ -17,23 +17,25 @@ from filegrid.protocol.wire.head_pb2 import Replica
 from filegrid.runtime import Transport
 
 BATCH_BYTES = 1024 * 1024
-"""Verified and handed on at once; less, and what Python does for each costs more than the bytes."""
+"""The bytes verified and returned at once. With smaller batches, Python's overhead would
+dominate.
+"""
 
 MAX_WAITING_BYTES = 2 * BATCH_BYTES
-"""Bytes of one transfer that nobody has taken yet, above which the sender is held."""
+"""The unconsumed bytes of one transfer above which the sender is paused."""
 
 
 class ReplicaRead:
-    """One transfer.
+    """One transfer of a range from one replica.
 
-    :param offset: a multiple of 64 KiB.
-    :param end: likewise, or the chunk's length.
-    :param ticket: opens the chunk, where one is needed.
+    :param offset: the start of the range, a multiple of 64 KiB.
+    :param end: the end of the range, a multiple of 64 KiB or the chunk's length.
+    :param ticket: authorizes the read, if the grid requires tickets.
     """
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         replica: Replica,
         chunk: Chunk,
         offset: int,
@@ -47,14 +49,14 @@ class ReplicaRead:
         self._offset = offset
         self._end = end
         self._ticket = ticket
-        self._complete = False  # the server has said that it sent all
+        self._complete = False  # the server has confirmed the end of the transfer
         self._verifier = context.digests.get(chunk.id)
         self._link: Link | None = None
         self._exchange: Exchange | None = None
         self._sink: _BlockSink | None = None
 
     async def _open(self) -> _BlockSink:
-        """Ask for the blocks."""
+        """Send the read request."""
         link = self._link = await self._context.pool.acquire(self._address)
         assert link.transport is not None
         digest_bytes = 0 if self._verifier else blocks_in(self.chunk.length) * DIGEST_BYTES
@@ -71,34 +73,32 @@ class ReplicaRead:
         return sink
 
     async def next(self) -> list[memoryview]:
-        """The next whole blocks, verified; the first time they are asked for first.
+        """Return the next whole blocks, verified, in pieces that need not be block-aligned.
 
-        After the last ones the link is given back by itself.
+        The first call sends the request. After the last blocks, the connection returns to the pool.
 
-        They are as they came: their pieces begin and end anywhere.
-
-        :raises IntegrityError: where they are not what was written.
-        :raises GridError: where the transfer fails.
+        :raises IntegrityError: if the blocks do not match their digests.
+        :raises GridError: if the transfer fails.
         """
         sink = self._sink or await self._open()
         verifier = await self._verify_digests(sink)
         batch = await sink.take(self._end - self._offset)
         if self._exchange is not None:
-            self._exchange.touch()  # from now on it may send again, and has its whole time for that
+            self._exchange.touch()  # the sender was resumed, so restart its timeout
         block = self._offset // BLOCK_BYTES
         length = sum(len(piece) for piece in batch)
-        verifier.check(block, *batch)  # in a thread, Python's lock would change hands at each block
+        verifier.check(block, *batch)  # a thread would contend for the GIL at each block
         self._offset += length
-        self._settle()
+        self._release_if_done()
         return batch
 
     @property
     def received_bytes(self) -> int:
-        """What has come so far, taken or not."""
+        """The number of bytes received, whether or not they were consumed."""
         return self._sink.received_bytes if self._sink is not None else 0
 
     def drop(self) -> None:
-        """End it where it is; nothing where all has come."""
+        """Abort the transfer, unless it is complete."""
         if self._offset < self._end:
             self._drop()
 
@@ -106,14 +106,14 @@ class ReplicaRead:
         self._complete = True
         assert self._sink is not None
         self._sink.end()
-        self._settle()
+        self._release_if_done()
 
     def _failed(self, _: object) -> None:
-        """Whoever reads hears of it from the sink; nobody does any more after the last blocks."""
+        """Drop the connection if the reader has finished; otherwise the sink reports the error."""
         if self._offset == self._end:
             self._drop()
 
-    def _settle(self) -> None:
+    def _release_if_done(self) -> None:
         if self._complete and self._offset == self._end and self._link is not None:
             self._context.pool.release(self._address, self._link)
             self._link = None
@@ -131,7 +131,7 @@ class ReplicaRead:
 
 
 class _BlockSink:
-    """What came of one transfer and was not taken yet."""
+    """The buffer of a transfer's data that has been received but not consumed."""
 
     def __init__(self, source: Transport, digest_bytes: int, content_bytes: int) -> None:
         self._brake = Brake(source)
@@ -144,7 +144,7 @@ class _BlockSink:
         self._error: GridError | None = None
         self._more_came = Signal()
 
-    # What the link calls.
+    # Called by the connection
 
     def data_received(self, data: DataReceived) -> None:
         size = len(data.piece)
@@ -158,7 +158,7 @@ class _BlockSink:
             if self._waiting_bytes > MAX_WAITING_BYTES:
                 self._brake.hold(self)
         else:
-            self.data_lost(MalformedFrame("the chunk server sent more than was asked for"))
+            self.data_lost(MalformedFrame("the chunk server sent more data than was requested"))
         self._more_came.give()
 
     @property
@@ -170,16 +170,16 @@ class _BlockSink:
         self._more_came.give()
 
     def end(self) -> None:
-        """The peer says that this was all."""
+        """Handle the end of the transfer, and fail it if data is missing."""
         if self._coming_bytes or self._missing_digest_bytes:
-            self.data_lost(MalformedFrame("the chunk server sent less than was asked for"))
+            self.data_lost(MalformedFrame("the chunk server sent less data than was requested"))
         self._more_came.give()
 
     @property
     def _missing_digest_bytes(self) -> int:
         return self._digest_bytes - len(self._digests)
 
-    # What the reader calls.
+    # Called by the reader
 
     async def take_digests(self) -> bytes:
         while self._missing_digest_bytes:
@@ -187,7 +187,7 @@ class _BlockSink:
         return bytes(self._digests)
 
     async def take(self, left_bytes: int) -> list[memoryview]:
-        """Whole blocks: a batch of them, or all that are left, or what came before a failure."""
+        """Return whole blocks: a full batch, the remainder, or those that preceded a failure."""
         wanted = min(BATCH_BYTES, left_bytes)
         while self._waiting_bytes < wanted:
             if self._error is not None and self._waiting_bytes >= BLOCK_BYTES:
@@ -206,9 +206,9 @@ class _BlockSink:
         return taken
 
     async def _more(self) -> None:
-        """Return when something has come.
+        """Wait for more data.
 
-        :raises GridError: when nothing more will.
+        :raises GridError: if the transfer has failed.
         """
         if self._error is not None:
             raise self._error

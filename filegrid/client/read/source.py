@@ -1,11 +1,11 @@
-"""One replica as the source of a chunk's bytes, over the shortest way there is."""
+"""Read from one replica by the cheapest method: batch, short circuit or stream."""
 
 from __future__ import annotations
 
 from typing import TypeAlias
 
 from filegrid.client.read.replica import ReplicaRead
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.servers.range_batches import MAX_BYTES, RangeRead
 from filegrid.client.servers.read_batches import SmallRead
 from filegrid.client.servers.short_circuit import ShortCircuitRead
@@ -17,18 +17,18 @@ from filegrid.protocol.wire.head_pb2 import Replica
 _Read: TypeAlias = ReplicaRead | ShortCircuitRead | SmallRead | RangeRead
 
 
-class Source:
-    """Verified blocks in order. It is opened when the first ones are wanted.
+class ReplicaSource:
+    """A source of verified blocks from one replica, which is opened on the first read.
 
-    :param start: a multiple of 64 KiB.
-    :param end: likewise, or the chunk's length.
-    :param ticket: opens the chunk, where one is needed.
-    :ivar failure: why it gives no more blocks; None where it does, as far as is known.
+    :param start: the start of the range, a multiple of 64 KiB.
+    :param end: the end of the range, a multiple of 64 KiB or the chunk's length.
+    :param ticket: authorizes the read, if the grid requires tickets.
+    :ivar failure: the error that ended the source, or None.
     """
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         replica: Replica,
         chunk: Chunk,
         start: int,
@@ -47,24 +47,24 @@ class Source:
 
     @property
     def asked(self) -> str:
-        """The server whose replica this is: an open file may be that of another one."""
+        """The server actually read from. It differs if another replica's file was already open."""
         return self._replica.server
 
     @property
     def received_bytes(self) -> int:
-        """What has come so far, where bytes are seen one by one."""
+        """The number of bytes received so far; counted only for streamed reads."""
         return self._read.received_bytes if isinstance(self._read, ReplicaRead) else 0
 
     @property
     def moved_bytes(self) -> int:
-        """As long as this grows, it is only the way that is slow."""
+        """A progress counter. While it grows, the link is slow but the server has not stalled."""
         return self._read.moved_bytes if isinstance(self._read, SmallRead) else self.received_bytes
 
     async def next(self) -> list[memoryview]:
-        """The next blocks. Where there are none to be had here, the head is told why.
+        """Return the next blocks, and report any failure to the leader.
 
-        :raises IntegrityError: where they are not what was written.
-        :raises GridError: where they cannot be had.
+        :raises IntegrityError: if the blocks do not match their digests.
+        :raises GridError: if the replica cannot be read.
         """
         try:
             if self._read is not None:
@@ -75,14 +75,14 @@ class Source:
         except GridError as error:
             self.failure = error
             self.drop()
-            self._tell(error)
+            self._report(error)
             raise
         if not isinstance(self._read, ShortCircuitRead):
             self._note_latency(self._context.runtime.clock.seconds() - begun)
         return blocks
 
     def drop(self) -> None:
-        """Nothing more is wanted."""
+        """Cancel the read."""
         if self._read is not None:
             self._read.drop()
 
@@ -92,7 +92,7 @@ class Source:
         except IntegrityError:
             if not isinstance(read, ShortCircuitRead):
                 raise
-        # The chunk may have moved since its file was lent: its server knows.
+        # The chunk may have moved since its file was opened, so ask the server.
         self._read = self._read_replica(read.offset)
         return await self._read.next()
 
@@ -102,7 +102,7 @@ class Source:
             return SmallRead(context.fetches, replica, chunk, self._start, self._ticket)
         local_chunk = await context.short_circuit.borrow(replica, chunk, self._ticket)
         if local_chunk is not None:
-            # Another server's, where that one's is open already: what goes wrong is its doing.
+            # The open file may be another server's replica; attribute any failure to that one.
             self._replica = local_chunk.replica
             return ShortCircuitRead(
                 context.runtime, context.short_circuit, local_chunk, self._start, self._end
@@ -119,7 +119,7 @@ class Source:
             self._context, self._replica, self._chunk, start, self._end, self._ticket
         )
 
-    def _tell(self, error: GridError) -> None:
+    def _report(self, error: GridError) -> None:
         server = self.asked
         if isinstance(error, (IntegrityError, NoSuchChunk)):
             self._context.complain(self._chunk.id, server, error)

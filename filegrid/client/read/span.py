@@ -1,22 +1,28 @@
-"""A range of one chunk of a file, also where that chunk is made of parts."""
+"""Read a range of one chunk of a file, whether it is stored, inline or made of extents."""
 
 from __future__ import annotations
 
 from filegrid.client.read.chunk_reader import ChunkReader
-from filegrid.client.read.manifest import MadeWhole, Manifest, Placed
-from filegrid.client.servers.context import Context
+from filegrid.client.read.manifest import ExtentsMerged, LocatedChunk, Manifest
+from filegrid.client.servers.context import ClientContext
 from filegrid.model import ChunkLayout
 
 
-class Span:
-    """Verified bytes in order, each part read as :class:`ChunkReader` reads a chunk.
+class SpanReader:
+    """A reader of verified bytes that uses one :class:`ChunkReader` for each stored chunk.
 
-    :param path: of the file, for errors.
-    :param index: which of its chunks.
+    :param path: the file's path, for error messages.
+    :param index: the chunk's index in the file.
     """
 
     def __init__(
-        self, context: Context, manifest: Manifest, path: str, index: int, start: int, end: int
+        self,
+        context: ClientContext,
+        manifest: Manifest,
+        path: str,
+        index: int,
+        start: int,
+        end: int,
     ) -> None:
         self._context = context
         self._manifest = manifest
@@ -27,7 +33,7 @@ class Span:
         self._reader: ChunkReader | None = None
 
     async def batch(self) -> list[memoryview]:
-        """As :meth:`ChunkReader.batch`."""
+        """Return the next bytes as one or more pieces, or an empty list at the end."""
         while self._at < self._end:
             if self._reader is None:
                 placed = await self._manifest.placed(self._index)
@@ -37,7 +43,7 @@ class Span:
                 self._reader = self._read(placed)
             try:
                 pieces = await self._reader.batch()
-            except MadeWhole:
+            except ExtentsMerged:
                 pieces = []
             if pieces:
                 self._at += sum(len(piece) for piece in pieces)
@@ -46,11 +52,11 @@ class Span:
         return []
 
     def close(self) -> None:
-        """Nothing more is wanted."""
+        """Cancel the read."""
         if self._reader is not None:
             self._reader.close()
 
-    def _read(self, placed: Placed) -> ChunkReader:
+    def _read(self, placed: LocatedChunk) -> ChunkReader:
         place = (self._context, self._manifest, self._path, self._index)
         for part, end in placed.ranges():
             if self._at < end:

@@ -14,7 +14,7 @@ from typing import TypeAlias
 from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.errors import GridError, InvalidRequest, from_fault
 from filegrid.net.rpc.link import Link
 from filegrid.net.tasks import Tasks
@@ -56,14 +56,14 @@ def pack(request: Message, once: wire.Once) -> Packed | None:
     return (written, once) if len(written.data) - contents <= MAX_CHANGE_BYTES else None
 
 
-class _Change(Asked[Message]):
+class _Change(PendingRequest[Message]):
     def __init__(self, packed: Packed, timeout_seconds: float) -> None:
         super().__init__()
         self.request, self.once = packed
         self.timeout_seconds = timeout_seconds
 
 
-class Bundles:
+class ChangeBatcher:
     """The batch queues for one client's changes, one for each connection to a head.
 
     :param acting_for: the access key on whose behalf a gateway sends the changes.
@@ -72,7 +72,7 @@ class Bundles:
     def __init__(self, runtime: Runtime, acting_for: str = "") -> None:
         self._runtime = runtime
         self._acting_for = acting_for
-        self._links: dict[Link, Batches[_Change]] = {}
+        self._links: dict[Link, Batcher[_Change]] = {}
         self._tasks = Tasks("sending changes")
 
     def call(self, link: Link, packed: Packed, timeout_seconds: float) -> Deferred[Message]:
@@ -99,11 +99,11 @@ class Bundles:
             batches.close()
         await self._tasks.stop()
 
-    def _of(self, link: Link) -> Batches[_Change]:
+    def _of(self, link: Link) -> Batcher[_Change]:
         batches = self._links.get(link)
         if batches is None:
             self._links = {one: its for one, its in self._links.items() if one.alive}
-            batches = self._links[link] = Batches(
+            batches = self._links[link] = Batcher(
                 self._runtime.clock,
                 self._tasks,
                 _count,

@@ -8,7 +8,7 @@ from filegrid.levels import LATEST, RELEASES, Level
 from filegrid.protocol.wire.head_pb2 import GetStatus, Status
 
 
-async def version_wanted(session: Session, version: int | None, path: str) -> int:
+async def version_condition(session: Session, version: int | None, path: str) -> int:
     """Return the wire value of an `if_version` condition, which is 0 for no condition.
 
     :param version: the required :attr:`filegrid.client.stat.Stat.version`, or None.
@@ -20,11 +20,11 @@ async def version_wanted(session: Session, version: int | None, path: str) -> in
         raise InvalidRequest(
             f"{version} is not a valid file version", path, advice="use the value of Stat.version"
         )
-    await need(session, Level.RIGHTS)
+    await wait_for_level(session, Level.RIGHTS)
     return version
 
 
-def gone_on(path: str) -> VersionConflict:
+def version_conflict(path: str) -> VersionConflict:
     """Return the error for a path whose version has changed or that no longer exists."""
     return VersionConflict(
         "changed concurrently, so the version no longer matches",
@@ -33,19 +33,19 @@ def gone_on(path: str) -> VersionConflict:
     )
 
 
-async def knows(session: Session, level: Level) -> bool:
+async def heads_support(session: Session, level: Level) -> bool:
     """Return whether all heads support a feature level, refreshing the cached level if not."""
     opened = await session.opened()
     return opened.log_level >= level or await session.renewed_level() >= level
 
 
-async def need(session: Session, level: Level) -> None:
+async def wait_for_level(session: Session, level: Level) -> None:
     """Wait until the heads have agreed that all of them support a feature level.
 
     :raises UnsupportedVersion: if a head does not support it; the error names that head.
     """
     patience = session.patience()
-    while not await knows(session, level):
+    while not await heads_support(session, level):
         status = await session.call(GetStatus(), Status, patience)
         for one in status.upgrade.waits_for:
             raise UnsupportedVersion(

@@ -7,7 +7,7 @@ from functools import partial
 
 from twisted.internet.defer import Deferred, TimeoutError
 
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.retry import RetryBudget
 from filegrid.errors import (
     DeadlineExceeded,
     GridError,
@@ -32,7 +32,7 @@ POLL_SECONDS = 0.25
 _REJECTIONS = (NotPermitted, WrongGrid, UnsupportedVersion)
 
 
-class Heads(NoService):
+class HeadLinks(NoService):
     """The connections to all heads, ordered by which head is most likely to be the leader.
 
     :ivar waits: the number of long polls in flight.
@@ -77,7 +77,7 @@ class Heads(NoService):
                     return dialler.address, dialler.link
         return None
 
-    async def link(self, patience: Patience) -> tuple[Address, Link]:
+    async def link(self, patience: RetryBudget) -> tuple[Address, Link]:
         """Wait for a connection, and return the connected head that is most likely to lead.
 
         :raises Unavailable: if no connection comes up within the retry budget.

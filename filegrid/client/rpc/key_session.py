@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.rpc.change_batches import Bundles
+from filegrid.client.rpc.change_batches import ChangeBatcher
 from filegrid.client.rpc.session import Session
 from filegrid.client.rpc.session_state import OpenedSession
 
@@ -18,12 +18,12 @@ class KeySession(Session):
         self.timeout_seconds = shared.timeout_seconds
         self._shared = shared
         self._heads = shared._heads
-        self._bundles = Bundles(shared.runtime, access_key)
+        self._batcher = ChangeBatcher(shared.runtime, access_key)
         self._acting_for = access_key
 
     async def close(self) -> None:
         """Fail this key's pending changes, and leave the shared session and connections open."""
-        await self._bundles.close()
+        await self._batcher.close()
 
     async def opened(self) -> OpenedSession:
         return await self._shared.opened()

@@ -7,7 +7,7 @@ from contextlib import suppress
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.client.rpc.session import Session
 from filegrid.errors import GridError, UnknownRequest, from_fault
 from filegrid.levels import Level
@@ -23,13 +23,13 @@ OPEN_CHUNKS = 16
 """The number of manifest entries returned when a file is opened. More need another call."""
 
 
-class _Path(Asked[Node]):
+class _Path(PendingRequest[Node]):
     def __init__(self, path: str) -> None:
         super().__init__()
         self.path = path
 
 
-class _File(Asked[wire.OpenedFile]):
+class _File(PendingRequest[wire.OpenedFile]):
     def __init__(self, path: str) -> None:
         super().__init__()
         self.request = wire.OpenFile(
@@ -37,19 +37,19 @@ class _File(Asked[wire.OpenedFile]):
         )
 
 
-class Lookups:
+class LookupBatcher:
     """The batch queues for one client's stat and open requests."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         self._tasks = Tasks("looking up paths")
-        self._batches: Batches[_Path] = Batches(
+        self._batches: Batcher[_Path] = Batcher(
             session.runtime.clock,
             self._tasks,
             lambda waiting: min(len(waiting), BATCH_SIZE),
             self._stat,
         )
-        self._files: Batches[_File] = Batches(
+        self._files: Batcher[_File] = Batcher(
             session.runtime.clock,
             self._tasks,
             lambda waiting: min(len(waiting), BATCH_SIZE),

@@ -11,9 +11,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from filegrid.client.core.retry import MAX_PAUSE_SECONDS, Patience, in_vain
-from filegrid.client.rpc.change_batches import Bundles, pack
-from filegrid.client.rpc.heads import Heads
+from filegrid.client.core.retry import MAX_PAUSE_SECONDS, RetryBudget, as_timeout
+from filegrid.client.rpc.change_batches import ChangeBatcher, pack
+from filegrid.client.rpc.heads import HeadLinks
 from filegrid.client.rpc.session_state import OpenedSession
 from filegrid.errors import (
     Busy,
@@ -94,8 +94,8 @@ class Session:
         self.runtime = runtime
         self.timeout_seconds = timeout_seconds
         self._elapsed_seconds = elapsed_seconds or runtime.clock.seconds
-        self._heads = Heads(runtime, heads, lambda: hello_of(identity, wants_heads=True))
-        self._bundles = Bundles(runtime)
+        self._heads = HeadLinks(runtime, heads, lambda: hello_of(identity, wants_heads=True))
+        self._batcher = ChangeBatcher(runtime)
         self._acting_for = ""
         self._current: OpenedSession | None = None
         self._opening = Tasks("opening a session")
@@ -114,9 +114,9 @@ class Session:
         if current is not None:
             with suppress(GridError):  # the session expires on its own
                 await self.change(
-                    wire.CloseSession(), Done, current, Patience(self.runtime, CLOSE_SECONDS)
+                    wire.CloseSession(), Done, current, RetryBudget(self.runtime, CLOSE_SECONDS)
                 )
-        await self._bundles.close()
+        await self._batcher.close()
         await self._heads.stop()
 
     @property
@@ -140,11 +140,11 @@ class Session:
         if best is not None:
             self._heads.learn(best[0], Unavailable("the head does not know the current leader"))
 
-    def patience(self) -> Patience:
-        return Patience(self.runtime, self.timeout_seconds)
+    def patience(self) -> RetryBudget:
+        return RetryBudget(self.runtime, self.timeout_seconds)
 
     async def call(
-        self, request: Message, answer: type[Answer], patience: Patience | None = None
+        self, request: Message, answer: type[Answer], patience: RetryBudget | None = None
     ) -> Answer:
         """Send a read-only or idempotent request, retrying as needed.
 
@@ -158,9 +158,9 @@ class Session:
         request: Message,
         answer: type[Answer],
         session: OpenedSession | None = None,
-        patience: Patience | None = None,
+        patience: RetryBudget | None = None,
         *,
-        gives_way: bool = False,
+        fail_if_busy: bool = False,
     ) -> Answer:
         """Send a change, which is applied at most once however often it is retried (R10).
 
@@ -174,7 +174,7 @@ class Session:
         session = session or await self.opened()
         once = session.once()
         try:
-            return await self._send(request, answer, patience, once, gives_way)
+            return await self._send(request, answer, patience, once, fail_if_busy)
         except OutcomeUnknown:
             # Either the session has expired or the head was slow, so renew it before the next
             # change. Do not drop it: uploads in flight need it while it is valid.
@@ -338,13 +338,13 @@ class Session:
         requests: Sequence[Message],
         answer: type[Answer],
         numbers: Sequence[wire.Once],
-        patience: Patience,
+        patience: RetryBudget,
     ) -> list[Answer | GridError]:
         """Send a batch to one head, once. If the call fails, each change gets that error."""
         address, link = self._heads.best() or await self._heads.link(patience)
         timeout_seconds = min(ATTEMPT_SECONDS, patience.left_seconds / 2)  # a batch takes longer
         try:
-            found = await self._bundles.call_together(link, requests, numbers, timeout_seconds)
+            found = await self._batcher.call_together(link, requests, numbers, timeout_seconds)
         except GridError as error:
             found = [error] * len(requests)
         failed = next((one for one in found if isinstance(one, Unavailable)), None)
@@ -358,9 +358,9 @@ class Session:
         self,
         request: Message,
         answer: type[Answer],
-        patience: Patience,
+        patience: RetryBudget,
         once: wire.Once | None,
-        gives_way: bool = False,
+        fail_if_busy: bool = False,
         maybe_applied: bool = False,
     ) -> Answer:
         """Send a request, retrying until it is answered or the budget expires.
@@ -391,14 +391,14 @@ class Session:
                         acting_for=self._acting_for,
                         at_once=True,  # batching has already happened
                     )
-                found = await self._bundles.call(link, packed, timeout_seconds)
+                found = await self._batcher.call(link, packed, timeout_seconds)
                 return expect(answer, found, link.peer)
             except NoSpace as error:  # an earlier attempt may still have been applied
                 raise (
                     self._final_error(request, error, maybe_applied) if maybe_applied else error
                 ) from None
             except Unavailable as error:  # it may succeed later, or at another head
-                if gives_way and not maybe_applied and isinstance(error, Busy):
+                if fail_if_busy and not maybe_applied and isinstance(error, Busy):
                     raise
                 if once is not None and not isinstance(error, _REFUSED):
                     maybe_applied = True
@@ -436,4 +436,4 @@ class Session:
             )
         if isinstance(error, DeadlineExceeded):
             return DeadlineExceeded("no head answered in time", str(self._heads), advice=SEE_STATUS)
-        return in_vain(error)
+        return as_timeout(error)

@@ -20,7 +20,7 @@ class _Penalty:
     seconds: float
 
 
-class Avoided:
+class ServerBackoff:
     """The servers to avoid, each with an exponential backoff."""
 
     def __init__(self, clock: IReactorTime, seconds: float = AVOID_SECONDS) -> None:

@@ -10,18 +10,18 @@ from twisted.internet.defer import Deferred, DeferredList
 from filegrid.client.local.payload import Spool
 from filegrid.client.read.hedging import Hedges
 from filegrid.client.rpc.key_session import KeySession
-from filegrid.client.rpc.lookups import Lookups
+from filegrid.client.rpc.lookups import LookupBatcher
 from filegrid.client.rpc.session import CLOSE_SECONDS, Session
-from filegrid.client.servers.backoff import Avoided
+from filegrid.client.servers.backoff import ServerBackoff
 from filegrid.client.servers.digest_cache import DigestCache
 from filegrid.client.servers.latencies import Latencies
-from filegrid.client.servers.proximity import Nearness
-from filegrid.client.servers.range_batches import Ranges
-from filegrid.client.servers.read_batches import Fetches
-from filegrid.client.servers.routes import Ways
+from filegrid.client.servers.proximity import Proximity
+from filegrid.client.servers.range_batches import RangeBatcher
+from filegrid.client.servers.read_batches import ReadBatcher
+from filegrid.client.servers.routes import Routes
 from filegrid.client.servers.short_circuit import ShortCircuit
 from filegrid.client.write.allocation import Placement
-from filegrid.client.write.batches import SmallWrites
+from filegrid.client.write.batches import WriteBatcher
 from filegrid.errors import Busy, Cancelled, GridError, NoSpace, TicketRefused
 from filegrid.model import ChunkId
 from filegrid.net.rpc.dial import DataPool
@@ -42,44 +42,44 @@ REPORT_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Context:
+class ClientContext:
     """A client's connections to the heads and chunk servers, and its knowledge of both."""
 
     runtime: Runtime
     session: Session
     pool: DataPool
-    unreadable: Avoided
+    unreadable: ServerBackoff
     """Servers that recently failed a read."""
-    unwritable: Avoided
+    unwritable: ServerBackoff
     """Servers that recently failed a write. Only these may cost a new chunk a replica (R16)."""
     short_circuit: ShortCircuit
     digests: DigestCache
-    nearness: Nearness
+    nearness: Proximity
     latencies: Latencies = field(default_factory=Latencies)
     complaints: set[Deferred[None]] = field(default_factory=set)
     reported: dict[str, float] = field(default_factory=dict)
     """The time at which each server was last reported."""
     spool: Spool = field(default_factory=Spool)
-    fetches: Fetches = field(init=False)
-    ranges: Ranges = field(init=False)
-    ways: Ways = field(init=False)
+    fetches: ReadBatcher = field(init=False)
+    ranges: RangeBatcher = field(init=False)
+    ways: Routes = field(init=False)
     hedges: Hedges = field(init=False)
     placement: Placement = field(init=False)
-    small_writes: SmallWrites = field(init=False)
-    lookups: Lookups = field(init=False)
+    small_writes: WriteBatcher = field(init=False)
+    lookups: LookupBatcher = field(init=False)
 
     def __post_init__(self) -> None:
         # These fields derive from the others, and the dataclass is frozen.
-        object.__setattr__(self, "fetches", Fetches(self.runtime.clock, self.pool))
-        object.__setattr__(self, "ranges", Ranges(self.runtime.clock, self.pool))
-        object.__setattr__(self, "ways", Ways(self.runtime.clock))
+        object.__setattr__(self, "fetches", ReadBatcher(self.runtime.clock, self.pool))
+        object.__setattr__(self, "ranges", RangeBatcher(self.runtime.clock, self.pool))
+        object.__setattr__(self, "ways", Routes(self.runtime.clock))
         object.__setattr__(self, "hedges", Hedges(self.runtime.clock, self.latencies))
         placement = Placement(self.session, self.unwritable, self.nearness, self.ways)
         object.__setattr__(self, "placement", placement)
-        object.__setattr__(self, "small_writes", SmallWrites(placement, self.pool, self.report))
-        object.__setattr__(self, "lookups", Lookups(self.session))
+        object.__setattr__(self, "small_writes", WriteBatcher(placement, self.pool, self.report))
+        object.__setattr__(self, "lookups", LookupBatcher(self.session))
 
-    def acting_for(self, access_key: str) -> Context:
+    def acting_for(self, access_key: str) -> ClientContext:
         """Return a context for the requests of one access key; end it with :meth:`end_own`.
 
         It shares the connections and caches, but has its own batch queues, so requests of

@@ -28,7 +28,7 @@ class _Measured:
     at: float
 
 
-class Nearness:
+class Proximity:
     """The estimated distances to the chunk servers.
 
     :param rack: the client's rack; empty if it is not configured.

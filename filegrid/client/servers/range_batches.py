@@ -7,7 +7,7 @@ from functools import partial
 
 from twisted.internet.interfaces import IReactorTime
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.hashing import BlockVerifier
 from filegrid.model import BLOCK_BYTES, Address, Chunk, ChunkId
 from filegrid.net.chunks.read import SILENCE_SECONDS, fetch_ranges
@@ -22,13 +22,13 @@ READS_IN_FLIGHT = 2
 """The number of batches in flight for each replica. Further reads wait for the next batch."""
 
 
-class Ranges:
+class RangeBatcher:
     """The batch queues for one client's range reads, one for each replica."""
 
     def __init__(self, clock: IReactorTime, pool: DataPool) -> None:
         self._clock = clock
         self._pool = pool
-        self._chunks: dict[tuple[str, ChunkId], Batches[_RangeRequest]] = {}
+        self._chunks: dict[tuple[str, ChunkId], Batcher[_RangeRequest]] = {}
         self._tasks = Tasks("reading ranges of chunks")
 
     async def fetch(
@@ -42,7 +42,7 @@ class Ranges:
         batches = self._chunks.get(key)
         if batches is None:
             self._chunks = {key: its for key, its in self._chunks.items() if not its.idle}
-            batches = self._chunks[key] = Batches(
+            batches = self._chunks[key] = Batcher(
                 self._clock,
                 self._tasks,
                 _count,
@@ -69,7 +69,7 @@ class RangeRead:
 
     def __init__(
         self,
-        ranges: Ranges,
+        ranges: RangeBatcher,
         replica: Replica,
         chunk: Chunk,
         start: int,
@@ -105,7 +105,7 @@ class RangeRead:
         pass
 
 
-class _RangeRequest(Asked[memoryview]):
+class _RangeRequest(PendingRequest[memoryview]):
     def __init__(self, start: int, length: int, ticket: bytes) -> None:
         super().__init__()
         self.start = start

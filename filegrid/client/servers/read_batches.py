@@ -8,7 +8,7 @@ from functools import partial
 
 from twisted.internet.interfaces import IReactorTime
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.errors import GridError, IntegrityError
 from filegrid.hashing import ChunkHasher
 from filegrid.model import Address, Chunk
@@ -22,7 +22,7 @@ FETCHES_IN_FLIGHT = 2
 """The number of batches in flight for each server. Further reads wait for the next batch."""
 
 
-class Fetches:
+class ReadBatcher:
     """The batch queues for one client's reads of small chunks, one for each server.
 
     :ivar received_bytes: the number of bytes received from each server address.
@@ -32,7 +32,7 @@ class Fetches:
         self._clock = clock
         self._pool = pool
         self.received_bytes: Counter[str] = Counter()
-        self._servers: dict[str, Batches[_ChunkRequest]] = {}
+        self._servers: dict[str, Batcher[_ChunkRequest]] = {}
         self._tasks = Tasks("fetching small chunks")
 
     async def fetch(self, address: str, chunk: Chunk, ticket: bytes) -> memoryview:
@@ -42,7 +42,7 @@ class Fetches:
         """
         server = self._servers.get(address)
         if server is None:
-            server = self._servers[address] = Batches(
+            server = self._servers[address] = Batcher(
                 self._clock,
                 self._tasks,
                 lambda waiting: count_fitting((one.chunk.length, 0) for one in waiting),
@@ -88,7 +88,7 @@ class SmallRead:
     """
 
     def __init__(
-        self, fetches: Fetches, replica: Replica, chunk: Chunk, start: int, ticket: bytes
+        self, fetches: ReadBatcher, replica: Replica, chunk: Chunk, start: int, ticket: bytes
     ) -> None:
         self.replica = replica
         self.chunk = chunk
@@ -115,7 +115,7 @@ class SmallRead:
         pass
 
 
-class _ChunkRequest(Asked[memoryview]):
+class _ChunkRequest(PendingRequest[memoryview]):
     def __init__(self, chunk: Chunk, ticket: bytes) -> None:
         super().__init__()
         self.chunk = chunk

@@ -17,7 +17,7 @@ REMEMBERED_SECONDS = 60.0
 """How long a broken route is remembered. By then it is fixed, or the leader reports it."""
 
 
-class Ways:
+class Routes:
     """The known pairs of chunk servers that cannot reach each other."""
 
     def __init__(self, clock: IReactorTime) -> None:

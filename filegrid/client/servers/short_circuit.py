@@ -10,7 +10,7 @@ from __future__ import annotations
 from twisted.internet.defer import TimeoutError
 from twisted.internet.interfaces import IDelayedCall
 
-from filegrid.client.servers.backoff import Avoided
+from filegrid.client.servers.backoff import ServerBackoff
 from filegrid.client.servers.digest_cache import DigestCache
 from filegrid.errors import GridError, IntegrityError, NotPermitted, TicketRefused, Unavailable
 from filegrid.hashing import BlockVerifier
@@ -108,7 +108,7 @@ class ShortCircuit:
         self._runtime = runtime
         self._pool = pool
         self._digests = digests
-        self._distant = Avoided(runtime.clock, DISTANT_SECONDS)
+        self._distant = ServerBackoff(runtime.clock, DISTANT_SECONDS)
         self._small_bytes = 0  # the largest chunk size for which a descriptor was refused
         self._short_circuit: LruCache[ChunkId, tuple[LocalChunk, IDelayedCall]] = LruCache(
             MAX_OPEN_FILES, on_evict=lambda _, entry: _release(*entry)

@@ -11,7 +11,7 @@ import posixpath
 import shutil
 from pathlib import Path, PurePath, PurePosixPath
 
-from filegrid.client import FileClient, normal
+from filegrid.client import FileClient, normalize_path
 from filegrid.client.core.attributes import PERMISSION_BITS
 from filegrid.client.local.folders import make_folders
 from filegrid.client.local.partial_file import partial_name
@@ -40,9 +40,11 @@ class GridBackups:
 
     def __init__(self, client: FileClient, folder: str, target: str) -> None:
         self._client = client
-        self._folder = normal(posixpath.normpath(posixpath.join(normal(target), folder)))
+        self._folder = normalize_path(
+            posixpath.normpath(posixpath.join(normalize_path(target), folder))
+        )
         self._made: set[str] = set()
-        self.inner = _inner(PurePosixPath(self._folder), PurePosixPath(normal(target)))
+        self.inner = _inner(PurePosixPath(self._folder), PurePosixPath(normalize_path(target)))
 
     async def save(self, entry: GridEntry, inner: str) -> None:
         client, path = self._client, f"{self._folder}/{inner}"

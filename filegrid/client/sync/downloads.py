@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from filegrid.client import FileClient
-from filegrid.client.local.save_batches import Saves
+from filegrid.client.local.save_batches import SaveBatcher
 from filegrid.client.sync.decision import Rules
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_tree import GridTree
 from filegrid.client.sync.local_folder import LocalEntry
 from filegrid.client.sync.local_tree import LocalTree
 from filegrid.client.sync.transfer import Synced, Tally, Transfer
-from filegrid.client.transfer_report import Report
+from filegrid.client.transfer_report import TransferReport
 
 
 async def download_folder(
@@ -22,7 +22,7 @@ async def download_folder(
     target: Path,
     *,
     overwrite: bool,
-    report: Report,
+    report: TransferReport,
     checksum: bool = False,
 ) -> None:
     """Make the local folder `target` hold all that the folder `path` holds.
@@ -44,12 +44,12 @@ async def receive(
     path: str,
     target: Path,
     rules: Rules,
-    report: Report,
+    report: TransferReport,
     backups: Backups[LocalEntry] | None = None,
 ) -> Synced:
     """Transfer the grid folder `path` to the local folder `target`."""
     tally = Tally(report)
-    async with Saves(client.runtime) as saves:
+    async with SaveBatcher(client.runtime) as saves:
         local = LocalTree(saves, target, rules, tally.report)
         local.backups = backups
         return await Transfer(
@@ -64,7 +64,7 @@ async def download_into(
     *,
     recursive: bool,
     overwrite: bool,
-    report: Report,
+    report: TransferReport,
     checksum: bool = False,
 ) -> None:
     """Download files, and folders where `recursive`, each under its own name into the local folder
@@ -72,5 +72,5 @@ async def download_into(
     rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
     tally = Tally(report)
     grid = GridTree(client, "/", rules, tally.report, named=paths, recursive=recursive)
-    async with Saves(client.runtime) as saves:
+    async with SaveBatcher(client.runtime) as saves:
         await Transfer(grid, LocalTree(saves, target, rules, tally.report), rules, tally).fill()

@@ -18,7 +18,7 @@ from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
 from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
 from filegrid.client.sync.hard_links import KEY, first_of, mark, with_mark
 from filegrid.client.sync.local_folder import LocalEntry
-from filegrid.client.transfer_report import Report, Usage, differs, one_file, usage
+from filegrid.client.transfer_report import TransferReport, Usage, differs, transfer_file, usage
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -56,7 +56,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         client: FileClient,
         root: str,
         rules: Rules,
-        report: Report,
+        report: TransferReport,
         *,
         named: Sequence[str] | None = None,
         recursive: bool = True,
@@ -206,7 +206,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         for pair in pairs:
             assert pair.source is not None
             if pair.source.link:
-                await window.add(one_file(partial(self._write_link, pair, sent), self._report))
+                await window.add(transfer_file(partial(self._write_link, pair, sent), self._report))
                 continue
             path = self.location_of(pair)
             marked = (

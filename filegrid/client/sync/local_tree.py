@@ -13,9 +13,9 @@ from twisted.internet.defer import DeferredSemaphore
 from filegrid.client import Window
 from filegrid.client.local.folders import make_folders
 from filegrid.client.local.partial_file import remove_if_abandoned
-from filegrid.client.local.save_batches import BATCH_SIZE, Saves
+from filegrid.client.local.save_batches import BATCH_SIZE, SaveBatcher
 from filegrid.client.local.streams import local_errors
-from filegrid.client.local.target import Like, SmallFile, write_small
+from filegrid.client.local.target import SmallFile, TargetOptions, write_small
 from filegrid.client.read.download import new_token, to_path
 from filegrid.client.sync.decision import Looks, Rules
 from filegrid.client.sync.file_system import try_out
@@ -36,7 +36,7 @@ from filegrid.client.sync.local_folder import (
     scan,
 )
 from filegrid.client.sync.names import local_name
-from filegrid.client.transfer_report import Report, Usage, one_file
+from filegrid.client.transfer_report import TransferReport, Usage, transfer_file
 from filegrid.errors import GridError, NotAFolder
 
 SAVES_IN_FLIGHT = 2
@@ -55,10 +55,10 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
 
     def __init__(
         self,
-        saves: Saves,
+        saves: SaveBatcher,
         root: Path,
         rules: Rules,
-        report: Report,
+        report: TransferReport,
         *,
         named: Sequence[Path] | None = None,
         recursive: bool = True,
@@ -181,7 +181,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 small.append((pair, file))
             else:
                 work = partial(self._download, pair, pair.source, arrived)
-                await window.add(one_file(work, self._report, pair.source.location))
+                await window.add(transfer_file(work, self._report, pair.source.location))
         async with Window(SAVES_IN_FLIGHT) as saves:
             for start in range(0, len(small), BATCH_SIZE):
                 await saves.add(self._save(small[start : start + BATCH_SIZE], arrived))
@@ -191,7 +191,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         content = source.content
         if content is None or content.stat.kind != "file" or content.given is None:
             return None
-        like = Like(content.stat.mode, content.stat.dated_ns, is_exact=True)
+        like = TargetOptions(content.stat.mode, content.stat.dated_ns, is_exact=True)
         token = new_token(self._runtime)
         return SmallFile(_path(pair), content.given, self._rules.overwrite, token, like)
 

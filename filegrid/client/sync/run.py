@@ -15,7 +15,7 @@ from filegrid.client.sync.exclude import Excludes, exactly
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.transfer import Synced
 from filegrid.client.sync.uploads import send
-from filegrid.client.transfer_report import Report
+from filegrid.client.transfer_report import TransferReport
 from filegrid.errors import GridError, InvalidRequest
 
 IN_GRID = "grid:"
@@ -33,7 +33,7 @@ async def sync(
     update: bool = False,
     backup_dir: str | os.PathLike[str] | None = None,
     max_delete: int | None = None,
-    report: Report,
+    report: TransferReport,
 ) -> Synced:
     """Run :meth:`GridClient.sync`, passing progress and failures to `report`."""
     if "" in (os.fspath(source), os.fspath(target)):  # which Path takes for the current folder
@@ -79,7 +79,7 @@ async def sync_all(
 ) -> Synced:
     """Run :func:`sync`. Failures go to `failed`; without it, the first is raised at the end."""
     failures: list[GridError] = []
-    report = Report(
+    report = TransferReport(
         expected=_ignore,
         moved=_ignore,
         failed=failed or failures.append,

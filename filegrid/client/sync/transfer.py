@@ -22,10 +22,10 @@ from filegrid.client.sync.pairing import as_stored, fold_case, pair_of, paired
 from filegrid.client.transfer_report import (
     FILES_IN_FLIGHT,
     FOLDERS_IN_FLIGHT,
-    Report,
+    TransferReport,
     counting,
     differs,
-    one_file,
+    transfer_file,
     visit_all,
 )
 from filegrid.errors import AlreadyExists, GridError, IsAFolder, Unavailable
@@ -71,7 +71,7 @@ class Tally:
     :ivar report: the report that the transfer and both of its trees write to.
     """
 
-    def __init__(self, report: Report) -> None:
+    def __init__(self, report: TransferReport) -> None:
         self.done = Synced()
         self.report = replace(report, moved=self._move, failed=self._fail, left_out=self._leave_out)
         self._next = report
@@ -285,7 +285,7 @@ class Transfer(Generic[S, T]):
             self._report.ended()
         else:
             update = partial(self._target.set_attributes, pair)
-            await self._files.add(one_file(update, self._report))
+            await self._files.add(transfer_file(update, self._report))
 
     def _kept(self, pair: Pair[S, T]) -> bool:
         """Note that it is there; whether it looks as it should, too."""

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from filegrid.client import FileClient, normal
-from filegrid.client.core.attributes import NOT_KEPT
-from filegrid.client.local.save_batches import Saves
+from filegrid.client import FileClient, normalize_path
+from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED
+from filegrid.client.local.save_batches import SaveBatcher
 from filegrid.client.sync.decision import Rules
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_entry import GridEntry
@@ -16,7 +16,7 @@ from filegrid.client.sync.grid_tree import GridTree
 from filegrid.client.sync.local_folder import LocalEntry
 from filegrid.client.sync.local_tree import LocalTree
 from filegrid.client.sync.transfer import Synced, Tally, Transfer
-from filegrid.client.transfer_report import Report
+from filegrid.client.transfer_report import TransferReport
 from filegrid.errors import NotAFolder
 from filegrid.levels import Level
 
@@ -28,7 +28,7 @@ async def upload_folder(
     *,
     replication: int | None,
     overwrite: bool,
-    report: Report,
+    report: TransferReport,
     follow: bool = False,
     checksum: bool = False,
 ) -> None:
@@ -57,11 +57,11 @@ async def send(
     source: Path,
     path: str,
     rules: Rules,
-    report: Report,
+    report: TransferReport,
     backups: Backups[GridEntry] | None = None,
 ) -> Synced:
     """Transfer the local folder `source` to the grid folder `path`."""
-    transfer = await _upload(client, source, normal(path), rules, report, backups=backups)
+    transfer = await _upload(client, source, normalize_path(path), rules, report, backups=backups)
     return await transfer.run()
 
 
@@ -73,7 +73,7 @@ async def upload_into(
     recursive: bool,
     replication: int | None,
     overwrite: bool,
-    report: Report,
+    report: TransferReport,
     follow: bool = False,
     checksum: bool = False,
 ) -> None:
@@ -100,7 +100,7 @@ async def _upload(
     source: Path,
     path: str,
     rules: Rules,
-    report: Report,
+    report: TransferReport,
     *,
     backups: Backups[GridEntry] | None = None,
     named: Sequence[Path] | None = None,
@@ -108,10 +108,10 @@ async def _upload(
 ) -> Transfer[LocalEntry, GridEntry]:
     keeps_attributes = (await client.settings()).level >= Level.ATTRIBUTES
     if not keeps_attributes:  # nor can those heads store links
-        report.noted(NOT_KEPT)
+        report.noted(ATTRIBUTES_NOT_STORED)
         rules = replace(rules, follow=True, dresses=False)
     tally = Tally(report)
-    saves = Saves(client.runtime)  # a source saves nothing, so this needs no closing
+    saves = SaveBatcher(client.runtime)  # a source saves nothing, so this needs no closing
     local = LocalTree(saves, source, rules, tally.report, named=named, recursive=recursive)
     grid = GridTree(client, path, rules, tally.report, keeps_attributes=keeps_attributes)
     grid.backups = backups

@@ -1,4 +1,4 @@
-"""Measures a running grid by using it: throughput, latencies, operations a second."""
+"""Measure the throughput, latency and operation rate of a running grid."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ SMALL_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Amount:
-    """How much is done.
+class BenchSize:
+    """The size of a benchmark run.
 
-    :ivar mib: of the one large file.
-    :ivar reads: of 64 KiB at random places in it, one after the other.
-    :ivar files: of 4 KiB, and as many empty ones.
-    :ivar in_flight: operations on them at a time.
+    :ivar mib: the size of the large file.
+    :ivar reads: the number of random 64 KiB reads of that file, made one at a time.
+    :ivar files: the number of 4 KiB files, and also of empty files.
+    :ivar in_flight: the number of concurrent operations on those files.
     """
 
     mib: int = 256
@@ -35,28 +35,28 @@ class Amount:
 
 
 class Bench:
-    """One measurement, in a folder of its own that is removed in the end.
+    """One benchmark run, in a temporary grid folder that is removed afterwards.
 
-    :param told: told what is being measured, and how it went.
+    :param on_result: called with the name and the figures of each finished measurement.
     """
 
     def __init__(
         self,
         client: GridClient,
-        amount: Amount,
-        told: Callable[[str, dict[str, Any]], None] = lambda name, figures: None,
+        amount: BenchSize,
+        on_result: Callable[[str, dict[str, Any]], None] = lambda name, figures: None,
     ) -> None:
         self._client = client
         self._runtime = client.context.runtime
         self._amount = amount
-        self._told = told
+        self._on_result = on_result
         self._folder = f"/.bench-{self._runtime.random.getrandbits(48):012x}"
         self._figures: dict[str, Any] = {}
 
     async def run(self) -> dict[str, Any]:
-        """The figures by the kind of work.
+        """Run all measurements and return their figures by name.
 
-        :raises GridError: of the first operation that failed.
+        :raises GridError: the error of the first operation that failed.
         """
         await self._client.mkdir(self._folder)
         try:
@@ -107,7 +107,7 @@ class Bench:
         async for _ in self._client.listdir(self._folder):
             entries += 1
         seconds = self._now() - begun
-        self._tell("list", {"entries": entries, "per_second": _rate(entries, seconds)})
+        self._record("list", {"entries": entries, "per_second": _rate(entries, seconds)})
 
     async def _transfer(self, name: str, work: Callable[[], Awaitable[object]]) -> None:
         begun = self._now()
@@ -118,7 +118,7 @@ class Bench:
             "seconds": rounded(seconds),
             "mib_per_second": _rate(self._amount.mib, seconds),
         }
-        self._tell(name, figures)
+        self._record(name, figures)
 
     async def _each(
         self, name: str, paths: list[str], work: Callable[[str], Awaitable[object]]
@@ -151,18 +151,18 @@ class Bench:
                 "per_second": _rate(len(latencies), seconds),
                 "latency_seconds": percentiles(latencies),
             }
-            self._tell(name, figures)
+            self._record(name, figures)
 
-    def _tell(self, name: str, figures: dict[str, Any]) -> None:
+    def _record(self, name: str, figures: dict[str, Any]) -> None:
         self._figures[name] = figures
-        self._told(name, figures)
+        self._on_result(name, figures)
 
     def _now(self) -> float:
         return self._runtime.clock.seconds()
 
 
 class _Sink:
-    """A file object that keeps nothing."""
+    """A file object that discards its data and records the time of the first write."""
 
     def __init__(self, now: Callable[[], float]) -> None:
         self.first_at = 0.0
@@ -174,7 +174,7 @@ class _Sink:
 
 
 def _make_source(mib: int) -> Path:
-    """A local file that no disk or line could make smaller."""
+    """Create a temporary file of incompressible data."""
     descriptor, name = tempfile.mkstemp(prefix="filegrid-bench-")
     with open(descriptor, "wb") as file:
         for _ in range(mib):

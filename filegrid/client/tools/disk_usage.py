@@ -1,4 +1,4 @@
-"""What takes the room of the grid."""
+"""Report the space used by folders and by the whole grid, for `du` and `df`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from filegrid.client.admin.status import status_document
-from filegrid.client.core.paths import findable
+from filegrid.client.core.paths import lookup_path
 from filegrid.client.grid import GridClient
 from filegrid.client.stat import Stat
 from filegrid.client.transfer_report import usage
@@ -15,21 +15,21 @@ from filegrid.protocol.wire import head_pb2 as wire
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Weighed:
-    """Something in a folder, and what is below it at any depth."""
+class EntryUsage:
+    """An entry of a folder, with the totals of everything below it."""
 
     entry: Stat
     files: int
     bytes: int
 
 
-async def weigh(client: GridClient, path: str, depth: int) -> AsyncIterator[Weighed]:
+async def walk_usage(client: GridClient, path: str, depth: int) -> AsyncIterator[EntryUsage]:
     """Yield the entries below a folder with their totals, down to `depth` levels.
 
     A folder follows its contents.
     """
     listings = [_listing(client, path)]  # not recursion: trees can be thousands of folders deep
-    folders: list[Weighed] = []
+    folders: list[EntryUsage] = []
     while listings:
         one = await anext(listings[-1], None)
         if one is None:
@@ -43,22 +43,22 @@ async def weigh(client: GridClient, path: str, depth: int) -> AsyncIterator[Weig
             yield one
 
 
-async def _listing(client: GridClient, path: str) -> AsyncIterator[Weighed]:
+async def _listing(client: GridClient, path: str) -> AsyncIterator[EntryUsage]:
     after, more = "", True
     while more:
-        request = wire.List(path=findable(path), after=after, with_totals=True)
+        request = wire.List(path=lookup_path(path), after=after, with_totals=True)
         page = await client.access.session.call(request, wire.Listing)
         for number, node in enumerate(page.nodes):
             entry = Stat.from_wire(node)
             # An older head sends no totals.
             total = page.totals[number] if page.totals else await usage(client, entry.path)
-            yield Weighed(entry=entry, files=total.files, bytes=total.bytes)
+            yield EntryUsage(entry=entry, files=total.files, bytes=total.bytes)
             after = entry.name
         more = page.more
 
 
 async def space(client: GridClient) -> dict[str, Any]:
-    """As `filegrid df --json` prints it."""
+    """Return the grid's space usage as `filegrid df --json` prints it."""
     request = wire.GetStatus(with_removed=True)
     status = await client.context.session.call(request, wire.Status)
     trash = [entry async for entry in client.list_trash()]

@@ -1,5 +1,4 @@
-"""Invitations: made by an operator, accepted on the machine that joins; and the end of those who
-came, where the grid's authority is to know of it."""
+"""Create and accept invitations to join a grid, and revoke certificates."""
 
 from __future__ import annotations
 
@@ -20,12 +19,12 @@ from filegrid.protocol.wire.frame_pb2 import Done
 async def invite(
     client: GridClient, role: Role, name: str, *, lasts_seconds: float, authority: Authority | None
 ) -> Invitation:
-    """Let a machine or person join, once.
+    """Create a single-use invitation for a node or a user.
 
-    :param client: with an operator's certificate.
-    :param authority: the grid's own, where it is at hand: the first time it has to let the heads
-        sign certificates.
-    :raises NotPermitted: where it has not, and is not at hand.
+    :param client: a client with an operator certificate.
+    :param authority: the grid's certificate authority, if it is available locally. The first
+        invitation needs it to delegate signing to the heads.
+    :raises NotPermitted: if signing has not been delegated and `authority` is None.
     """
     key = ec.generate_private_key(ec.SECP256R1())
     request = wire.Invite(
@@ -39,13 +38,14 @@ async def invite(
     if not invited.certificate:
         if authority is None:
             raise NotPermitted(
-                "the heads may not sign certificates yet",
-                advice="invite once where the grid's authority is, with --home DIR",
+                "the heads are not yet authorized to sign certificates",
+                advice="create one invitation on the machine that has the grid's certificate "
+                "authority, with --home DIR",
             )
         await session.call(authority.delegate().to_wire(), Done)
         invited = await session.call(request, wire.Invited)
     found = x509.load_der_x509_certificate(invited.authority).public_key()
-    assert isinstance(found, ec.EllipticCurvePublicKey)  # all of ours are
+    assert isinstance(found, ec.EllipticCurvePublicKey)  # the grid uses only EC keys
     return Invitation(
         role=role,
         certificate=x509.load_der_x509_certificate(invited.certificate),
@@ -59,10 +59,10 @@ async def invite(
 async def enroll(
     client: GridClient, public: PublicKey, address: Address | None = None
 ) -> wire.Enrolled:
-    """Accept an invitation; again with the same key where no answer came.
+    """Accept an invitation. After a lost reply, the call can be repeated with the same key.
 
-    :param client: with the invitation's certificate.
-    :param address: where others reach the node; of a head, which gets a vote once it runs there.
+    :param client: a client with the invitation's certificate.
+    :param address: the node's address. A head becomes a voting member once it runs there.
     """
     request = wire.Enroll(public_key=to_point(public), address=str(address or ""))
     return await client.context.session.call(request, wire.Enrolled)
@@ -71,12 +71,13 @@ async def enroll(
 async def revoke(
     client: GridClient, name: str, *, authority: Authority | None, lose_server: bool = False
 ) -> Revoked:
-    """Let no certificate of this name open anything any more; one that is issued later does.
+    """Revoke all existing certificates of a name. Certificates issued later are valid.
 
-    :param client: with an operator's certificate, of another name.
-    :param authority: the grid's own, where it is at hand: it may have issued newer ones than were
-        ever seen, and notes the revocation.
-    :raises InvalidRequest, NotPermitted: as :meth:`.accounts.Accounts.revoke`.
+    :param client: a client with an operator certificate of another name.
+    :param authority: the grid's certificate authority, if it is available locally. It may have
+        issued certificates that the heads have never seen, and it records the revocation.
+    :raises InvalidRequest: if the grid depends on the node.
+    :raises NotPermitted: if the caller is not an operator.
     """
     newest = authority.newest(name) if authority is not None else None
     revoked = await client.accounts.revoke(name, until=newest or 0, lose_server=lose_server)

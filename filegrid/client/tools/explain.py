@@ -1,4 +1,4 @@
-"""Where the chunks of a file lie, why there, and what they survive."""
+"""Explain where a file's replicas are, why they are there, and which failures they survive."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from filegrid.client.grid import GridClient
-from filegrid.client.read.manifest import Placed
+from filegrid.client.read.manifest import LocatedChunk
 from filegrid.client.stat import Stat
-from filegrid.client.tools.fsck import Checked, inspect_file
+from filegrid.client.tools.fsck import ReplicaStatus, inspect_file
 from filegrid.errors import IsAFolder
 from filegrid.protocol.wire import head_pb2 as wire
 
 USABLE = ("live", "draining", "drained")
-"""States of servers whose replicas can be read."""
+"""The states of servers whose replicas can be read."""
 
 
 async def explain(client: GridClient, path: str) -> dict[str, Any]:
-    """As `filegrid explain --json` prints it.
+    """Return a file's placement as `filegrid explain --json` prints it.
 
-    :raises NoSuchPath, IsAFolder: as they say.
+    :raises NoSuchPath, IsAFolder: if `path` is not a file.
     """
     stat = await client.stat(path)
     if stat.is_folder:
@@ -36,11 +36,11 @@ async def explain(client: GridClient, path: str) -> dict[str, Any]:
 
 def explain_chunk(
     stat: Stat,
-    placed: Placed,
-    checked: Sequence[Checked],
+    placed: LocatedChunk,
+    checked: Sequence[ReplicaStatus],
     servers: Mapping[str, wire.ServerStatus],
 ) -> dict[str, Any]:
-    """Of one chunk; pure."""
+    """Describe the placement of one chunk, without any I/O."""
     good = [
         one.server
         for one in checked
@@ -64,7 +64,7 @@ def explain_chunk(
 
 
 def survival(good: Sequence[str], servers: Mapping[str, wire.ServerStatus]) -> dict[str, int]:
-    """How many servers, and how many racks, whichever they are, may be lost."""
+    """Return how many arbitrary servers, and how many racks, can fail without losing a chunk."""
     racks = {servers[name].rack for name in good}
     return {"servers": max(0, len(good) - 1), "racks": max(0, len(racks) - 1)}
 
@@ -72,38 +72,49 @@ def survival(good: Sequence[str], servers: Mapping[str, wire.ServerStatus]) -> d
 def reasons(
     wanted: int,
     good: Sequence[str],
-    checked: Sequence[Checked],
+    checked: Sequence[ReplicaStatus],
     servers: Mapping[str, wire.ServerStatus],
 ) -> list[str]:
-    """Why the replicas lie where they do, and what is going to change."""
-    told = []
-    taking = {one.rack for one in servers.values() if one.state == "live"}
+    """Return sentences that explain a chunk's placement and any pending repair."""
+    lines = []
+    live_racks = {one.rack for one in servers.values() if one.state == "live"}
     per_rack = Counter(servers[name].rack for name in good)
     if len(good) > 1 and len(per_rack) == len(good):
-        told.append("each replica is on a rack of its own")
+        lines.append("each replica is in a different rack")
     for rack, count in sorted(per_rack.items()):
         if count > 1:
-            free = sorted(taking - per_rack.keys())
-            if len(taking) < wanted:
-                why = f"{len(taking)} racks have live servers, for {wanted} replicas"
+            free = sorted(live_racks - per_rack.keys())
+            if len(live_racks) < wanted:
+                why = (
+                    f"there are {wanted} replicas, but the number of racks with live servers is "
+                    f"{len(live_racks)}"
+                )
             elif free:
-                why = f"{', '.join(free)} had no server that could take it then"
+                why = f"no server in {', '.join(free)} could accept the chunk when it was placed"
             else:
-                why = "all racks have one already"
-            told.append(f"{count} replicas share rack {rack}: {why}")
+                why = "every rack already has a replica"
+            lines.append(f"{count} replicas share rack {rack}: {why}")
     for one in checked:
         state = servers[one.server].state
         if one.state == wire.REPLICA_STATE_CORRUPT:
-            told.append(f"the replica on {one.server} is damaged and is made anew")
+            lines.append(f"the replica on {one.server} is corrupt and will be replaced")
         elif state in ("draining", "drained"):
-            told.append(f"{one.server} is {state}: its replica does not count as one that stays")
+            lines.append(
+                f"{one.server} is {state}, so its replica does not count towards the replication "
+                "target"
+            )
         elif one.server not in good:
-            told.append(f"the replica on {one.server} cannot be had now: the server is {state}")
+            lines.append(f"the replica on {one.server} is unavailable (the server is {state})")
     staying = [name for name in good if servers[name].state == "live"]
     if len(staying) < wanted:
-        told.append(f"{wanted - len(staying)} more of {wanted} replicas are to be made")
+        lines.append(f"repair will create {wanted - len(staying)} of the {wanted} replicas")
     elif len(staying) > wanted:
-        told.append(f"{len(staying) - wanted} replicas are too many and are to go")
+        lines.append(
+            f"the chunk has {len(staying)} replicas instead of {wanted}; the surplus will be "
+            "deleted"
+        )
     if len(staying) >= wanted:
-        told.append("within a rack, servers were drawn by free space and by how busy they were")
-    return told
+        lines.append(
+            "within each rack, servers were chosen at random, weighted by free space and load"
+        )
+    return lines

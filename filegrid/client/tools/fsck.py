@@ -1,4 +1,4 @@
-"""What is wrong with the replicas of the grid's files: the work behind `filegrid fsck`."""
+"""Find corrupt, missing and under-replicated chunks, for `filegrid fsck`."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any
 
-from filegrid.client.core.paths import findable
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.paths import lookup_path
+from filegrid.client.core.retry import RetryBudget
 from filegrid.client.core.window import Window
 from filegrid.client.grid import GridClient
-from filegrid.client.read.manifest import Manifest, Placed
+from filegrid.client.read.manifest import LocatedChunk, Manifest
 from filegrid.client.stat import MILLISECONDS, Stat
 from filegrid.errors import (
     Busy,
@@ -29,29 +29,35 @@ from filegrid.model import Address, ChunkId
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire import chunk_pb2, head_pb2
 
-INSPECTED_TOGETHER = 256
-"""Chunks in one question to a server: for small ones, asking costs more than reading."""
+INSPECT_BATCH_CHUNKS = 256
+"""The most chunks in one inspection request. For small chunks the request costs more than the
+read.
+"""
 
-READ_TOGETHER_BYTES = 64 * 1024 * 1024
-"""Of one question, unless a single chunk is longer: it is answered within ``INSPECT_SECONDS``."""
+INSPECT_BATCH_BYTES = 64 * 1024 * 1024
+"""The most bytes verified in one request, unless one chunk is larger. It fits
+``INSPECT_SECONDS``.
+"""
 
 GROUPS_IN_FLIGHT = 8
-"""Each has one server at a time read its disk; more would be felt by everybody else."""
+"""The number of groups verified at once, each on one server at a time. More would slow other
+users.
+"""
 
-LOCATED_AT_ONCE = 16
-"""Files whose chunks the head is asked for."""
+MANIFESTS_IN_FLIGHT = 16
+"""The number of files whose manifests are fetched at once."""
 
-MOST_VERSIONS = 100
-"""Of a file that is written on faster than the head can be asked where its chunks are."""
+MAX_VERSIONS = 100
+"""The most versions tried of a file that changes faster than its manifest can be fetched."""
 
 INSPECT_SECONDS = 60.0
-"""For reading and hashing ``READ_TOGETHER_BYTES`` on a busy disk."""
+"""The timeout for reading and hashing ``INSPECT_BATCH_BYTES`` on a busy disk."""
 
-SOON_SECONDS = 5.0
-"""For the contents of a short file to come to chunk servers."""
+FLUSH_WAIT_SECONDS = 5.0
+"""How long to wait for inline data to be flushed to chunk servers."""
 
 LOCATE_SECONDS = 5.0
-"""For asking where a replica lies."""
+"""The timeout for asking a server where it stores a replica."""
 
 DEFICITS_PAGE = 1000
 
@@ -64,35 +70,35 @@ STATE_NAMES = {
 
 
 _READ = (head_pb2.REPLICA_STATE_GOOD, head_pb2.REPLICA_STATE_CORRUPT)
-"""What a replica is found to be that was read."""
+"""The states of a replica that was actually read."""
 
 
-class Trouble(Enum):
-    """What a chunk can suffer from, the worst of it where there are several."""
+class ChunkProblem(Enum):
+    """A problem with a chunk. If there are several, the worst is reported."""
 
-    CORRUPT = "corrupt"  # a replica is not what was written
+    CORRUPT = "corrupt"  # a replica does not match its digest
     MISSING = "missing"  # no replica is left
     UNKNOWN = "unknown"  # the replicas cannot be reached now
     UNDER_REPLICATED = "under_replicated"
-    IN_ONE_RACK = "in_one_rack"  # there are enough, and the loss of a rack would lose all
+    IN_ONE_RACK = "in_one_rack"  # enough replicas, but all in the same rack
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Checked:
-    """One replica, as it was found."""
+class ReplicaStatus:
+    """The result of inspecting one replica."""
 
     server: str
     state: head_pb2.ReplicaState.ValueType
     file: str = ""
-    """Within the node's data folder; empty where the server did not say."""
+    """The path within the node's data folder; empty if the server did not report it."""
     offset: int = 0
     verified_ms: int = 0
-    """When the server last read all of it back; 0 where it never did, or did not say."""
+    """The time of the server's last full verification; 0 if there was none or it is unknown."""
 
     def document(self) -> dict[str, Any]:
-        """As commands print it; None stands for what the server did not say.
+        """Return the replica as JSON, with None for values that the server did not report.
 
-        `verified` is in seconds since 1970, None where it was never read back since it came.
+        `verified` is in seconds since 1970, or None if the replica has never been verified.
         """
         return {
             "server": self.server,
@@ -105,20 +111,20 @@ class Checked:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """A chunk that is not as it should be."""
+    """A chunk that has a problem."""
 
-    trouble: Trouble
+    trouble: ChunkProblem
     path: str
-    """Empty where only the trash names the chunk."""
+    """The path of the file; empty if only the trash references the chunk."""
     index: int
     chunk_id: bytes
     wanted: int
-    replicas: Sequence[Checked]
+    replicas: Sequence[ReplicaStatus]
     waiting_seconds: float = 0.0
-    """For how long the head has known of it; 0 where it did not say."""
+    """How long the leader has known of the problem; 0 if it is not reported."""
 
     def document(self) -> dict[str, Any]:
-        """As `filegrid fsck --json` prints it."""
+        """Return the finding as `filegrid fsck --json` prints it."""
         return {
             "path": self.path,
             "index": self.index,
@@ -131,14 +137,14 @@ class Finding:
 
 @dataclass(slots=True)
 class Summary:
-    """What was looked at."""
+    """The totals of a check."""
 
     files: int = 0
     chunks: int = 0
     replicas: int = 0
-    troubles: dict[Trouble, int] = field(default_factory=dict)
+    troubles: dict[ChunkProblem, int] = field(default_factory=dict)
     incomplete: bool = False
-    """Some server has not told the head yet what it holds."""
+    """Whether a server has not yet reported its chunks to the leader."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +152,7 @@ class _Member:
     """A chunk that is to be verified."""
 
     stat: Stat
-    placed: Placed
+    placed: LocatedChunk
 
 
 @dataclass(slots=True)
@@ -156,21 +162,21 @@ class _Group:
     members: list[_Member] = field(default_factory=list)
     size: int = 0
 
-    def has_room(self, placed: Placed) -> bool:
+    def has_room(self, placed: LocatedChunk) -> bool:
         if not self.members:
             return True
         size = self.size + placed.chunk.length
-        return len(self.members) < INSPECTED_TOGETHER and size <= READ_TOGETHER_BYTES
+        return len(self.members) < INSPECT_BATCH_CHUNKS and size <= INSPECT_BATCH_BYTES
 
     def add(self, member: _Member) -> None:
         self.members.append(member)
         self.size += member.placed.chunk.length
 
 
-class Checker:
-    """One check of a part of the grid.
+class Fsck:
+    """One check of a file or folder tree.
 
-    :param found: told of each finding as it is made.
+    :param found: called with each finding as it is made.
     """
 
     def __init__(self, client: GridClient, found: Callable[[Finding], None]) -> None:
@@ -182,8 +188,8 @@ class Checker:
         self.summary = Summary()
 
     async def ask(self, path: str) -> None:
-        """Report what the head knows to be wrong at `path` and below."""
-        path = findable(path)
+        """Report the problems that the leader already knows of at and below `path`."""
+        path = lookup_path(path)
         status = await self._context.session.call(head_pb2.GetStatus(), head_pb2.Status)
         if path == "/":
             self.summary.files, self.summary.chunks = status.files, status.chunks.total
@@ -194,7 +200,7 @@ class Checker:
             self._judge_deficit(deficit, incomplete=incomplete)
 
     async def _known(self, path: str) -> AsyncIterator[tuple[head_pb2.Deficit, bool]]:
-        """What the head knows there, and whether some server has not told yet what it holds."""
+        """Yield each known deficit under `path`, and whether a server has yet to report."""
         after, more = b"", True
         while more:
             page = await self._deficits(after, DEFICITS_PAGE)
@@ -205,19 +211,19 @@ class Checker:
             after = page.deficits[-1].chunk.id if more else b""
 
     async def verify(self, path: str) -> None:
-        """Have every replica of what is at `path` and below read and compared with its digest."""
+        """Have every replica at and below `path` read and compared with its digest."""
         stat = await self._client.stat(path)
         async with Window(GROUPS_IN_FLIGHT) as reading:
             if not stat.is_folder:
                 await self._gather(stat, reading)
             else:
-                async with Window(LOCATED_AT_ONCE) as locating:
+                async with Window(MANIFESTS_IN_FLIGHT) as locating:
                     async for entry in self._client.walk(path):
                         if not entry.is_folder:
                             await locating.add(self._gather(entry, reading))
             await self._close_group(reading)
-        # Of racks the head alone knows which there are, and who asks for them.
-        with suppress(NotPermitted):  # it tells only those who may read everything
+        # Only the leader knows which racks exist and which policies require rack spread.
+        with suppress(NotPermitted):  # this requires permission to read all files
             async for deficit, incomplete in self._known(stat.path):
                 if deficit.in_one_rack and deficit.chunk.id not in self._reported:
                     self._judge_deficit(deficit, incomplete=incomplete)
@@ -232,7 +238,7 @@ class Checker:
             self.summary.chunks += entry.chunk_count
 
     async def _wait_for_reports(self) -> None:
-        """After a start of the head, give the servers their time: unknown is not missing (R18)."""
+        """Wait until all servers have reported to a new leader: unknown is not missing (R18)."""
         patience = self._context.session.patience()
         while (await self._deficits(b"", 1)).locations_incomplete:
             if not await patience.pause():
@@ -244,9 +250,11 @@ class Checker:
         return await self._context.session.call(request, head_pb2.Deficits)
 
     def _judge_deficit(self, deficit: head_pb2.Deficit, *, incomplete: bool) -> None:
-        replicas = [Checked(server=one.server, state=one.state) for one in deficit.replicas]
+        replicas = [ReplicaStatus(server=one.server, state=one.state) for one in deficit.replicas]
         finding = Finding(
-            trouble=Trouble.IN_ONE_RACK if deficit.in_one_rack else Trouble.UNDER_REPLICATED,
+            trouble=ChunkProblem.IN_ONE_RACK
+            if deficit.in_one_rack
+            else ChunkProblem.UNDER_REPLICATED,
             path=deficit.path,
             index=deficit.index,
             chunk_id=deficit.chunk.id,
@@ -257,14 +265,14 @@ class Checker:
         self._report(replace(finding, trouble=_trouble(replicas, incomplete) or finding.trouble))
 
     async def _gather(self, stat: Stat, reading: Window) -> None:
-        """Put the chunks of a file into groups, and have those that are full read."""
+        """Add a file's chunks to groups, and start verifying each group that is full."""
         self.summary.files += 1
         known: set[ChunkId] = set()
-        for _ in range(MOST_VERSIONS):
+        for _ in range(MAX_VERSIONS):
             with suppress(ContentCollected):
                 await self._gather_version(stat, known, reading)
                 return
-            try:  # it was removed meanwhile, or has another version, as what is appended to
+            try:  # the file was removed, replaced or appended to
                 stat = await self._client.stat(stat.path)
             except (NoSuchPath, NotAFolder):
                 return
@@ -272,12 +280,12 @@ class Checker:
                 return
 
     async def _gather_version(self, stat: Stat, known: set[ChunkId], reading: Window) -> None:
-        before = frozenset(known)  # of other versions; one may have a chunk twice
+        before = frozenset(known)  # from earlier versions; a version may repeat a chunk
         manifest = await stored_manifest(self._client, stat)
         async for placed in manifest.all_stored():
             if placed.chunk.id in before:
                 continue
-            while not self._group.has_room(placed):  # others fill it too
+            while not self._group.has_room(placed):  # other files fill the group too
                 await self._close_group(reading)
             self._group.add(_Member(stat, placed))
             known.add(placed.chunk.id)
@@ -290,7 +298,7 @@ class Checker:
         members = group.members
         try:
             found = await inspect(self._client, [one.placed for one in members], verify=True)
-        except TicketRefused:  # they have ended while the group waited
+        except TicketRefused:  # the tickets expired while the group waited
             renewed = [await self._renewed(one) for one in members]
             members = [one for one in renewed if one is not None]
             found = await inspect(self._client, [one.placed for one in members], verify=True)
@@ -298,7 +306,7 @@ class Checker:
             self._judge(member, checked)
 
     async def _renewed(self, member: _Member) -> _Member | None:
-        """With another ticket; None where the file does not have that chunk any more."""
+        """Return the member with a new ticket, or None if the file no longer has the chunk."""
         with suppress(ContentCollected):
             manifest = Manifest(self._context.session, member.stat, takes_data=True)
             placed = await manifest.placed(member.placed.index)
@@ -307,7 +315,7 @@ class Checker:
                     return _Member(member.stat, one)
         return None
 
-    def _judge(self, member: _Member, checked: Sequence[Checked]) -> None:
+    def _judge(self, member: _Member, checked: Sequence[ReplicaStatus]) -> None:
         stat, placed = member.stat, member.placed
         self.summary.chunks += 1
         self.summary.replicas += sum(one.state in _READ for one in checked)
@@ -318,7 +326,7 @@ class Checker:
         good = sum(one.state == head_pb2.REPLICA_STATE_GOOD for one in checked)
         trouble = _trouble(checked, placed.incomplete)
         if trouble is None and good < stat.replication:
-            trouble = Trouble.UNDER_REPLICATED
+            trouble = ChunkProblem.UNDER_REPLICATED
         if trouble is not None:
             self._report(
                 Finding(
@@ -339,26 +347,26 @@ class Checker:
 
 
 async def inspect(
-    client: GridClient, chunks: Sequence[Placed], *, verify: bool = False
-) -> list[list[Checked]]:
-    """Ask the chunk servers for their replicas; where one cannot be asked, the head's word stands.
+    client: GridClient, chunks: Sequence[LocatedChunk], *, verify: bool = False
+) -> list[list[ReplicaStatus]]:
+    """Ask the chunk servers about their replicas, using the leader's view for unreachable ones.
 
-    :param chunks: at most ``INSPECTED_TOGETHER``.
-    :param verify: have them read and compared with their digests.
-    :returns: for each chunk its replicas, in their order.
-    :raises TicketRefused: where the chunks were placed too long ago.
+    :param chunks: at most ``INSPECT_BATCH_CHUNKS`` chunks.
+    :param verify: have the replicas read and compared with their digests.
+    :returns: the replicas of each chunk, in order.
+    :raises TicketRefused: if the chunks' tickets have expired.
     """
-    by_server: dict[str, list[Placed]] = {}
+    by_server: dict[str, list[LocatedChunk]] = {}
     for placed in chunks:
         for replica in placed.replicas:
             by_server.setdefault(replica.address, []).append(placed)
     found: dict[tuple[str, bytes], chunk_pb2.Inspected] = {}
 
-    async def ask(address: str, here: Sequence[Placed]) -> None:
+    async def ask(address: str, here: Sequence[LocatedChunk]) -> None:
         for placed, inspected in zip(here, await _ask(client, address, here, verify), strict=False):
             found[address, placed.chunk.id] = inspected
 
-    if verify:  # one after the other: more disks that read would be felt by everybody else
+    if verify:  # one server at a time, to limit the load on other users
         for address, here in by_server.items():
             await ask(address, here)
     else:
@@ -373,14 +381,15 @@ async def inspect(
 
 
 async def stored_manifest(client: GridClient, stat: Stat) -> Manifest:
-    """Where a file is, once it has replicas: a short one gets them in a moment, where there are
-    servers that take them."""
+    """Return a file's manifest, first waiting briefly for any inline data to be flushed."""
     session = client.context.session
     manifest = Manifest(session, stat, takes_data=True)
     last = stat.chunk_count - 1
     if last >= 0 and (await manifest.placed(last)).data:
         with suppress(Unavailable):
-            soon = Manifest(session, stat, patience=Patience(client.context.runtime, SOON_SECONDS))
+            soon = Manifest(
+                session, stat, patience=RetryBudget(client.context.runtime, FLUSH_WAIT_SECONDS)
+            )
             await soon.placed(last)
             return soon
     return manifest
@@ -392,20 +401,22 @@ async def good_replicas(client: GridClient, stat: Stat) -> AsyncIterator[list[st
         yield [one.server for one in placed.replicas if one.state == head_pb2.REPLICA_STATE_GOOD]
 
 
-async def inspect_file(client: GridClient, stat: Stat) -> list[tuple[Placed, list[Checked]]]:
-    """All that is stored of a file and where their replicas lie, as their own servers say."""
+async def inspect_file(
+    client: GridClient, stat: Stat
+) -> list[tuple[LocatedChunk, list[ReplicaStatus]]]:
+    """Return each stored chunk of a file with its replicas, as their servers report them."""
     manifest = await stored_manifest(client, stat)
     chunks = [placed async for placed in manifest.all_stored()]
-    found: list[list[Checked]] = []
-    for start in range(0, len(chunks), INSPECTED_TOGETHER):
-        found += await inspect(client, chunks[start : start + INSPECTED_TOGETHER])
+    found: list[list[ReplicaStatus]] = []
+    for start in range(0, len(chunks), INSPECT_BATCH_CHUNKS):
+        found += await inspect(client, chunks[start : start + INSPECT_BATCH_CHUNKS])
     return list(zip(chunks, found, strict=True))
 
 
 async def _ask(
-    client: GridClient, address: str, chunks: Sequence[Placed], verify: bool
+    client: GridClient, address: str, chunks: Sequence[LocatedChunk], verify: bool
 ) -> Sequence[chunk_pb2.Inspected]:
-    """Nothing where the server cannot be asked."""
+    """Inspect chunks on one server. Return an empty result if the server is unavailable."""
     tickets = [placed.ticket for placed in chunks]
     request = chunk_pb2.InspectChunks(
         chunk_ids=[placed.chunk.id for placed in chunks],
@@ -435,19 +446,19 @@ async def _ask(
 
 
 def _checked(
-    placed: Placed, replica: head_pb2.Replica, found: chunk_pb2.Inspected | None
-) -> Checked:
+    placed: LocatedChunk, replica: head_pb2.Replica, found: chunk_pb2.Inspected | None
+) -> ReplicaStatus:
     if found is None:
         state = replica.state
         if state == head_pb2.REPLICA_STATE_GOOD:
             state = head_pb2.REPLICA_STATE_SUSPECT
-        return Checked(server=replica.server, state=state)
+        return ReplicaStatus(server=replica.server, state=state)
     state = found.state
     if state == head_pb2.REPLICA_STATE_MISSING and replica.state == head_pb2.REPLICA_STATE_CORRUPT:
-        state = replica.state  # set aside, so that a good one can take its place
+        state = replica.state  # quarantined, so that a good replica can replace it
     if state == head_pb2.REPLICA_STATE_GOOD and found.chunk != placed.chunk.to_wire():
         state = head_pb2.REPLICA_STATE_CORRUPT  # only a match with the manifest counts (R15)
-    return Checked(
+    return ReplicaStatus(
         server=replica.server,
         state=state,
         file=found.file,
@@ -456,13 +467,13 @@ def _checked(
     )
 
 
-def _trouble(replicas: Sequence[Checked], incomplete: bool) -> Trouble | None:
-    """The worst that there is to say whatever the number of replicas."""
+def _trouble(replicas: Sequence[ReplicaStatus], incomplete: bool) -> ChunkProblem | None:
+    """Return the worst problem that does not depend on the replica count, or None."""
     states = {one.state for one in replicas}
     if head_pb2.REPLICA_STATE_CORRUPT in states:
-        return Trouble.CORRUPT
+        return ChunkProblem.CORRUPT
     if head_pb2.REPLICA_STATE_GOOD in states:
         return None
     if head_pb2.REPLICA_STATE_SUSPECT in states or incomplete:
-        return Trouble.UNKNOWN
-    return Trouble.MISSING
+        return ChunkProblem.UNKNOWN
+    return ChunkProblem.MISSING

@@ -1,4 +1,4 @@
-"""Where new chunks may go: asked of the head, several chunks at a time."""
+"""Ask the leader where to place new chunks, several chunks at a time."""
 
 from __future__ import annotations
 
@@ -6,29 +6,29 @@ from collections import deque
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
-from filegrid.client.core.lock import Turns
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.lock import IterativeLock
+from filegrid.client.core.retry import RetryBudget
 from filegrid.client.rpc.session import SESSION_ENDED, Session
 from filegrid.client.rpc.session_state import OpenedSession
-from filegrid.client.servers.backoff import Avoided
-from filegrid.client.servers.proximity import Nearness
-from filegrid.client.servers.routes import Ways
+from filegrid.client.servers.backoff import ServerBackoff
+from filegrid.client.servers.proximity import Proximity
+from filegrid.client.servers.routes import Routes
 from filegrid.errors import InvalidPath, NoSpace, Unavailable
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import Spread
 
-MAX_AHEAD = 8
-"""Chunks asked for in one call: a placement grows old while it waits."""
+MAX_PREFETCHED = 8
+"""The most placements requested in one call, because unused placements become stale."""
 
-AGAIN_SECONDS = 2.0
-"""How long to ask for a placement without the servers that failed, before taking them again."""
+EXCLUDE_SECONDS = 2.0
+"""How long to try for a placement that excludes failed servers before allowing them again."""
 
 
 @dataclass(frozen=True, slots=True)
-class Rule:
-    """What placements follow.
+class PlacementRule:
+    """The constraints that a placement satisfies.
 
-    :ivar replication: replicas of each chunk.
+    :ivar replication: the number of replicas of each chunk.
     """
 
     replication: int
@@ -44,17 +44,17 @@ class Placement:
     """
 
     session: Session
-    unwritable: Avoided
-    nearness: Nearness
-    ways: Ways
+    unwritable: ServerBackoff
+    nearness: Proximity
+    ways: Routes
 
 
 class Allocator:
-    """Gives each chunk of one upload its pipeline.
+    """The source of placements for the chunks of one upload.
 
-    :param replication: replicas of each chunk; 0: as the policy of its folder says.
-    :param spread: None: as the policy of its folder says.
-    :ivar least_replicas: how many must be durable before a chunk counts as stored (R16).
+    :param replication: the number of replicas of each chunk; 0 follows the folder's policy.
+    :param spread: the failure domain to spread over; None follows the folder's policy.
+    :ivar least_replicas: how many replicas must be durable before a chunk counts as stored (R16).
     """
 
     def __init__(
@@ -73,27 +73,27 @@ class Allocator:
         self._spread = spread
         self._ready: deque[Sequence[wire.Target]] = deque()
         self._ready_length = 0
-        self._asking = Turns()
+        self._asking = IterativeLock()
         self._expected = 1
 
     def expect(self, chunks: int) -> None:
-        """So many chunks of one length come next."""
+        """Announce how many chunks of equal length follow."""
         self._expected = chunks
 
     def avoid(self, servers: Collection[str]) -> None:
-        """They failed; what was given out ahead may name them."""
+        """Avoid servers that failed, and discard the prefetched placements that may name them."""
         self._placement.unwritable.add(servers)
         self._ready.clear()
 
     async def targets(self, length: int) -> Sequence[wire.Target]:
-        """The servers for one chunk, in the order of the pipeline.
+        """Return the servers for one chunk, in pipeline order.
 
-        :raises NoSpace: where no server has room for it.
-        :raises Unavailable: where too few servers are live.
+        :raises NoSpace: if no server has space for it.
+        :raises Unavailable: if too few servers are live.
         """
         async with self._asking:
             if not self._ready or length > self._ready_length:
-                count = max(1, min(MAX_AHEAD, self._expected))
+                count = max(1, min(MAX_PREFETCHED, self._expected))
                 found, _ = await self.find(count, length)
                 self._ready = deque(found)
                 self._ready_length = length
@@ -102,25 +102,26 @@ class Allocator:
 
     async def find(
         self, count: int, length: int, path: str = ""
-    ) -> tuple[list[Sequence[wire.Target]], Rule]:
-        """The servers for each of `count` chunks, and why these; raises as :meth:`targets`.
+    ) -> tuple[list[Sequence[wire.Target]], PlacementRule]:
+        """Return placements for `count` chunks, and the rule that they satisfy.
 
-        :param path: of a file that one of them is for, where they are not all for the same.
+        :param path: the file whose policy applies, if the allocator serves several files.
+        :raises NoSpace, Unavailable: if too few servers have space or are live.
         """
         path = path or self._path
         calls = self._placement.session
         avoided = self._placement.unwritable.servers()
         if avoided:
             try:
-                patience = Patience(calls.runtime, AGAIN_SECONDS)
+                patience = RetryBudget(calls.runtime, EXCLUDE_SECONDS)
                 return await self._ask(path, count, length, avoided, patience)
             except (NoSpace, Unavailable):
-                self._placement.unwritable.clear()  # better one that failed before than none
+                self._placement.unwritable.clear()  # a failed server is better than none
         return await self._ask(path, count, length, (), calls.patience())
 
     async def _ask(
-        self, path: str, count: int, length: int, exclude: Collection[str], patience: Patience
-    ) -> tuple[list[Sequence[wire.Target]], Rule]:
+        self, path: str, count: int, length: int, exclude: Collection[str], patience: RetryBudget
+    ) -> tuple[list[Sequence[wire.Target]], PlacementRule]:
         calls = self._placement.session
         request = wire.Allocate(
             session=self.session.id,
@@ -134,13 +135,13 @@ class Allocator:
         )
         try:
             answer = await calls.call(request, wire.Allocation, patience)
-        except InvalidPath:  # which is an InvalidRequest as well
+        except InvalidPath:  # a subclass of InvalidRequest, but unrelated to the session
             raise
         except SESSION_ENDED as error:
             calls.forget(self.session)
             raise Unavailable(
-                "the session ran out during the upload; nothing was published",
-                self._path,  # not `path`: all for whom this is asked are told
+                "the session expired during the upload, so nothing was published",
+                self._path,  # not `path`, because every file in a batch gets this error
                 advice="upload it again",
             ) from error
         self.session.ticket = answer.ticket
@@ -152,5 +153,5 @@ class Allocator:
         if answer.replication:
             self.least_replicas = min(answer.replication, self.session.min_replicas)
         if not placed:
-            raise Unavailable("the head named no chunk server for a chunk", self._path)
-        return placed, Rule(answer.replication, answer.spread)
+            raise Unavailable("the leader returned no chunk servers for a new chunk", self._path)
+        return placed, PlacementRule(answer.replication, answer.spread)

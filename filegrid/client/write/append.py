@@ -1,9 +1,9 @@
-"""What an append keeps of the file that it continues.
+"""Decide how much of the existing file an append reuses.
 
-Whole chunks stay as they are. Of the last, short one as much stays as is worth it, and what is
-added becomes a part behind that: five bytes at the end of 60 MB cost a block or two. Where an
-append finds parts that are no longer than what came after them, it writes those anew, together, so
-that their number grows with the logarithm of the chunk's length: nobody has to tidy up later.
+Full chunks are reused unchanged. As much of the last chunk as is worthwhile is kept, and the new
+data becomes an extent after it, so appending five bytes to 60 MB writes a block or two. An append
+also rewrites trailing extents of similar size as one. The number of extents therefore grows
+logarithmically with the chunk's length, without separate compaction.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from itertools import pairwise
 
 from filegrid.client.read.content import Content
-from filegrid.client.read.manifest import Placed
-from filegrid.client.servers.context import Context
+from filegrid.client.read.manifest import LocatedChunk
+from filegrid.client.servers.context import ClientContext
 from filegrid.hashing import ChunkHasher
 from filegrid.model import BLOCK_BYTES, Chunk, Digest, digest_over, extent_ends
 from filegrid.net.tasks import gather
@@ -22,30 +22,33 @@ from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin, OriginPart
 from filegrid.protocol.wire.values_pb2 import ChunkRef, Publish
 
 MIN_KEPT_BYTES = 4 * BLOCK_BYTES
-"""Below this, or a quarter of a chunk, a chunk is sooner written anew than its parts are found by
-every reader."""
+"""Below this size, or a quarter of a chunk, rewriting the last chunk is cheaper than making every
+reader locate its extents.
+"""
 
 MAX_REWRITTEN_BYTES = 8 * 1024 * 1024
 MAX_REWRITTEN_SHARE = 16
-"""No append waits for more than that, or than this part of a chunk, to be written anew; longer
-parts stay as they are, and so there are some forty at most."""
+"""An append rewrites at most the larger of `MAX_REWRITTEN_BYTES` and this fraction of a chunk.
+Longer extents are kept, so a chunk has at most about forty.
+"""
 
 
-MAX_TOLD = 64
-"""Chunks of which each new one tells, with 1 KiB on its disks. Of longer files the last chunk is
-written anew with each change in the middle, and tells by its own."""
+MAX_LISTED_IDS = 64
+"""The most reused chunk ids that a new chunk's header lists, which takes 1 KiB on disk. In a longer
+file, each edit in the middle rewrites the last chunk, whose own header then serves recovery.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Base:
-    """The version that an append continues.
+class AppendBase:
+    """The part of an existing version that an append reuses.
 
-    :ivar digests: of the chunks that are kept whole.
-    :ivar last_id: of the last stored chunk among them.
-    :ivar kept_bytes: of the chunk after those; 0 where it is written anew.
-    :ivar blocks: digests of the blocks in them.
-    :ivar before: the parts that they are in.
-    :ivar told: of those chunks that are kept whole the ids, where the last does not tell of all.
+    :ivar digests: the digests of the chunks that are reused whole.
+    :ivar last_id: the id of the last stored chunk among them.
+    :ivar kept_bytes: the bytes reused from the following chunk; 0 if it is rewritten.
+    :ivar blocks: the block digests of those bytes.
+    :ivar before: the extents that hold those bytes.
+    :ivar kept_ids: the ids of the reused chunks, if they cannot be derived from `last_id`.
     """
 
     chunk_bytes: int
@@ -60,35 +63,35 @@ class Base:
 
     @property
     def kept_chunks(self) -> int:
-        """Whole ones."""
+        """The number of chunks that are reused whole."""
         return len(self.digests)
 
     def place(self, number: int) -> int:
-        """Which chunk of the file it is that is added as this one."""
+        """Return the index in the file of the new chunk with this number."""
         return self.kept_chunks + number
 
     @property
     def size(self) -> int:
-        """Of all that is kept."""
+        """The total number of reused bytes."""
         return len(self.digests) * self.chunk_bytes + self.kept_bytes
 
     def tell(self, origin: ChunkOrigin) -> None:
-        """What every chunk that is added says of those before it."""
+        """Record the reused chunks in the header that all new chunks share."""
         if self.digests:
             origin.inherited_chunk_id, origin.inherited_chunks = self.last_id, len(self.digests)
         origin.kept.extend(self.told)
 
     def describe(self, added: ChunkHasher) -> ChunkOrigin:
-        """What the part that is added says of itself."""
+        """Return the header fields of the new extent."""
         digest = digest_over([self.blocks, added.digests])
         whole = ChunkRef(length=self.kept_bytes + added.length, digest=digest)
         return ChunkOrigin(start=self.kept_bytes, whole=whole, before=self.before)
 
     def continue_in(self, request: Publish, chunks: list[Chunk], whole: Digest) -> list[Digest]:
-        """Say in `request` what is kept; returns the digests of all chunks of the new version.
+        """Record the reused data in `request`, and return the digests of the new version's chunks.
 
-        :param chunks: that were added. The first is taken out where it is a part.
-        :param whole: the digest of the chunk that it is a part of.
+        :param chunks: the new chunks. The first is removed from the list if it is an extent.
+        :param whole: the digest of the chunk that the extent completes.
         """
         request.inherited_chunks = len(self.digests)
         request.continues = self.takes_parts
@@ -97,16 +100,16 @@ class Base:
             request.kept_bytes, request.whole_digest = self.kept_bytes, whole
             request.added.MergeFrom(chunks.pop(0).to_wire())
             digests.append(whole)
-        elif self.kept_bytes:  # all of it, as nothing was added
+        elif self.kept_bytes:  # nothing was appended, so the last chunk is reused whole
             request.inherited_chunks += 1
             digests.append(digest_over([self.blocks]))
         return digests + [chunk.digest for chunk in chunks]
 
 
-async def look_at_base(context: Context, content: Content, *, takes_parts: bool) -> Base:
-    """Choose what is kept of `content`.
+async def plan_append(context: ClientContext, content: Content, *, takes_parts: bool) -> AppendBase:
+    """Choose how much of `content` an append reuses.
 
-    :param takes_parts: whether a chunk may be made of parts; else its last chunk is written anew.
+    :param takes_parts: whether extents are allowed; if not, the last chunk is rewritten.
     """
     stat = content.stat
     whole, length = divmod(stat.size, stat.chunk_bytes)
@@ -115,21 +118,21 @@ async def look_at_base(context: Context, content: Content, *, takes_parts: bool)
         digests.append(placed.chunk.digest)
         ids.append(placed.stored[-1].chunk.id if placed.stored else b"")
     kept, blocks, before = 0, b"", []
-    if takes_parts and length >= _least_kept(stat.chunk_bytes):
+    if takes_parts and length >= _min_kept_bytes(stat.chunk_bytes):
         placed = await content.manifest.placed(whole)
         parts = placed.parts or [placed]
-        kept = worth_keeping([part.start for part in parts], length, stat.chunk_bytes)
+        kept = bytes_to_keep([part.start for part in parts], length, stat.chunk_bytes)
         parts = [part for part in parts if part.start < kept]
         ends = extent_ends([part.start for part in parts], kept)
         found: dict[int, bytes] = {}
 
-        async def look(part: Placed, end: int) -> None:
+        async def look(part: LocatedChunk, end: int) -> None:
             found[part.start] = await _block_digests(context, content, whole, part, end)
 
         await gather(look(part, end) for part, end in zip(parts, ends, strict=True))
         blocks = b"".join(found[part.start] for part in parts)
         before = [OriginPart(start=part.start, chunk_id=part.chunk.id) for part in parts]
-    return Base(
+    return AppendBase(
         chunk_bytes=stat.chunk_bytes,
         replication=stat.replication,
         digests=digests,
@@ -138,21 +141,23 @@ async def look_at_base(context: Context, content: Content, *, takes_parts: bool)
         blocks=blocks,
         before=before,
         takes_parts=takes_parts,
-        told=ids if was_changed(ids) else (),
+        told=ids if has_rewritten_chunks(ids) else (),
     )
 
 
-def was_changed(ids: Sequence[bytes]) -> bool:
-    """Whether some of these chunks were written later than those behind them: the ids grow with
-    time. Whoever follows the last of them back to its writer would find older ones then."""
-    return len(ids) <= MAX_TOLD and any(one > other for one, other in pairwise(ids))
+def has_rewritten_chunks(ids: Sequence[bytes]) -> bool:
+    """Return whether a chunk is newer than its successor, judging by their increasing ids.
+
+    If so, following the last chunk back to its writer would find outdated chunks.
+    """
+    return len(ids) <= MAX_LISTED_IDS and any(one > other for one, other in pairwise(ids))
 
 
-def worth_keeping(starts: Sequence[int], length: int, chunk_bytes: int) -> int:
-    """How much to keep of a chunk of `length` bytes, whose parts begin at `starts`.
+def bytes_to_keep(starts: Sequence[int], length: int, chunk_bytes: int) -> int:
+    """Return how many bytes to reuse of a chunk of `length` bytes with extents at `starts`.
 
-    Always whole blocks. A part that is not half as long as the one before it is kept, any other is
-    written anew with that one.
+    The result is a whole number of blocks. An extent that is at most half as long as its
+    predecessor is kept; any other is rewritten together with the predecessor.
     """
     end = length - length % BLOCK_BYTES
     most = max(MAX_REWRITTEN_BYTES, chunk_bytes // MAX_REWRITTEN_SHARE)
@@ -165,20 +170,20 @@ def worth_keeping(starts: Sequence[int], length: int, chunk_bytes: int) -> int:
     ):
         first -= 1
     kept = end if first == last else starts[first]
-    return kept if kept >= _least_kept(chunk_bytes) else 0
+    return kept if kept >= _min_kept_bytes(chunk_bytes) else 0
 
 
-def _least_kept(chunk_bytes: int) -> int:
+def _min_kept_bytes(chunk_bytes: int) -> int:
     return min(MIN_KEPT_BYTES, max(BLOCK_BYTES, chunk_bytes // 4))
 
 
 async def _block_digests(
-    context: Context, content: Content, index: int, part: Placed, end: int
+    context: ClientContext, content: Content, index: int, part: LocatedChunk, end: int
 ) -> bytes:
-    """Of the blocks of a part that count up to `end`, a multiple of 64 KiB in the file's chunk."""
+    """Return an extent's block digests up to `end`, a block-aligned offset in the file's chunk."""
     first = max(0, part.start)
     verifier = context.digests.get(part.chunk.id)
-    if verifier is None:  # reading a block brings the digests of all, unless the part is small
+    if verifier is None:  # reading one block fetches all digests, unless the extent is small
         await _read(content, index, first, first + BLOCK_BYTES)
         verifier = context.digests.get(part.chunk.id)
     if verifier is not None:

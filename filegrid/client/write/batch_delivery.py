@@ -1,4 +1,4 @@
-"""One parcel to several servers at once: who has stored it, and who failed or is late."""
+"""Send one batch to several servers at once, and track which stored it, failed or are late."""
 
 from __future__ import annotations
 
@@ -9,30 +9,32 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from filegrid.client.core.replies import Answers
+from filegrid.client.core.replies import ReplyCollector
 from filegrid.errors import GridError, Unavailable
 from filegrid.model import ChunkId
 
 MIN_LATE_SECONDS = 1.0
-"""Longer than a disk that is busy makes others wait, as a rule."""
+"""The minimum wait for a late server. It is longer than the delay of a typical busy disk."""
 
 LATE_FACTOR = 4.0
-"""Times as long as the others took: when the network or all disks are slow, nobody is late."""
+"""A late server takes this many times as long as the others. The test is relative because a slow
+network or uniformly slow disks affect all servers.
+"""
 
 Outcome: TypeAlias = Mapping[ChunkId, GridError] | GridError
-"""What a server could not store of a parcel; or why it stored nothing, as far as is known."""
+"""A server's errors for individual chunks of a batch, or its error for the whole batch."""
 
 
-class Delivery(Answers[str, Mapping[ChunkId, GridError], None]):
-    """Over once every server has answered, or enough of them and the others are late.
+class BatchDelivery(ReplyCollector[str, Mapping[ChunkId, GridError], None]):
+    """The wait for a batch, which ends when all servers have replied or the rest are late.
 
-    A server that is late counts as one that failed (R16): how many must have a chunk is for whoever
-    sent it to judge, by what has been stored without it.
+    A late server counts as failed (R16). The sender decides whether the remaining replicas suffice.
 
-    :param sent: the answer of each server.
-    :param least_replicas: servers that must have a chunk. The others are measured by so many that
-        stored everything; where too few are left for that, the last is measured by the rest.
-    :ivar outcomes: of those that have answered, and of those that are late.
+    :param sent: the pending reply of each server.
+    :param least_replicas: the required number of replicas. Lateness is measured once this many
+        servers have stored the whole batch. If too few remain for that, the last one is measured
+        against the rest.
+    :ivar outcomes: the outcome for each server that has replied or is late.
     """
 
     def __init__(
@@ -45,10 +47,10 @@ class Delivery(Answers[str, Mapping[ChunkId, GridError], None]):
         self._clock = clock
         self._least_replicas = least_replicas
         self._begun_at = clock.seconds()
-        self._whole = 0  # how many stored everything
-        self._took_seconds = 0.0  # the last of them
+        self._succeeded = 0  # the number of servers that stored the whole batch
+        self._took_seconds = 0.0  # the time taken by the slowest of them
         self.outcomes: dict[str, Outcome] = {}
-        self.left.update(sent)  # all of them, before the first is judged
+        self.left.update(sent)  # register all replies before the first is judged
         for server, answer in sent.items():
             self.wait_for(server, answer)
 
@@ -59,22 +61,26 @@ class Delivery(Answers[str, Mapping[ChunkId, GridError], None]):
         else:
             self.outcomes[asked] = outcome
             if not outcome:
-                self._whole += 1
+                self._succeeded += 1
                 self._took_seconds = self._clock.seconds() - self._begun_at
         if not self.left:
             self.end(None)
-        elif self.timer is None and self._whole >= self._enough:
+        elif self.timer is None and self._succeeded >= self._enough:
             seconds = max(MIN_LATE_SECONDS, LATE_FACTOR * self._took_seconds)
             self.timer = self._clock.callLater(seconds, self._late)
 
     @property
     def _enough(self) -> int:
-        """How many must have stored everything before the others can be late. Those that failed are
-        no measure: they say nothing of how long storing takes."""
-        return max(1, min(self._least_replicas, self._whole + len(self.left) - 1))
+        """The number of servers that must succeed before the others can be considered late.
+
+        Failed servers do not count, because they do not show how long a write takes.
+        """
+        return max(1, min(self._least_replicas, self._succeeded + len(self.left) - 1))
 
     def _late(self) -> None:
         seconds = self._clock.seconds() - self._begun_at
         for server in self.left:
-            self.outcomes[server] = Unavailable(f"no answer in {seconds:.1f} s, unlike others")
+            self.outcomes[server] = Unavailable(
+                f"no reply within {seconds:.1f} s, although other servers replied"
+            )
         self.end(None)

@@ -9,10 +9,10 @@ from typing import NamedTuple, TypeAlias
 
 from twisted.internet.defer import DeferredSemaphore
 
-from filegrid.client.core.attributes import NOT_KEPT, merged_with_local
+from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED, merged_with_local
 from filegrid.client.core.window import Window
 from filegrid.client.local.source import read_groups, read_small
-from filegrid.client.namespace import Names
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.client.stat import Stat
 from filegrid.client.transfer_report import FILES_IN_FLIGHT
 from filegrid.client.write.inline import publish_inline_batch, split_into_batches
@@ -60,7 +60,7 @@ class BatchWriter:
 
     def __init__(
         self,
-        client: Names,
+        client: NamespaceOperations,
         *,
         replication: int | None = None,
         overwrite: bool = False,
@@ -217,7 +217,7 @@ class BatchWriter:
         )
 
     def _note(self, text: str) -> None:
-        if text != NOT_KEPT:  # true of every file alike, so the caller reports it once
+        if text != ATTRIBUTES_NOT_STORED:  # true of every file alike, so the caller reports it once
             self._noted(text)
 
 

@@ -1,8 +1,8 @@
-"""Small chunks into the grid: what is ready at the same time travels together.
+"""Write small chunks in batches.
 
-What a small chunk costs is round trips and calls, not bytes. So it goes to all its servers at once
-instead of down a pipeline, in a parcel with the other small chunks that are ready, whosever they
-are; and the placements that parcels take in turn are asked for ahead.
+The cost of a small chunk is in round trips and calls, not bytes. It is therefore sent to all of its
+servers at once instead of through a pipeline, in a batch with the other small chunks that are
+ready, from any upload. Batches rotate through prefetched placements.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from typing import TypeAlias
 
 from twisted.internet.defer import Deferred
 
-from filegrid.client.core.batching import Asked, Batches
-from filegrid.client.core.lock import Turns
+from filegrid.client.core.batching import Batcher, PendingRequest
+from filegrid.client.core.lock import IterativeLock
 from filegrid.client.rpc.session import Session
 from filegrid.client.rpc.session_state import OpenedSession
-from filegrid.client.write.allocation import Allocator, Placement, Rule
+from filegrid.client.write.allocation import Allocator, Placement, PlacementRule
 from filegrid.client.write.attempt import Attempt
-from filegrid.client.write.batch_delivery import Delivery
+from filegrid.client.write.batch_delivery import BatchDelivery
 from filegrid.errors import (
     GridError,
     NotPermitted,
@@ -36,33 +36,36 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire import head_pb2
 from filegrid.runtime import Bytes
 
-PARCELS_IN_FLIGHT = 4
-"""While one is synced, others are packed; with more each would hold less. One to six were alike."""
+BATCHES_IN_FLIGHT = 4
+"""The number of concurrent batches. While one is synced the others fill; more would each be
+smaller. Values from one to six performed equally.
+"""
 
 PLACEMENTS_AHEAD = 4
 PLACEMENT_SECONDS = 1.0
-"""Placements serve for so long, in turn: later, the servers' free space and state are old news.
-So are the policies of folders."""
+"""The lifetime of prefetched placements and folder policies. After that, the free space and state
+of the servers are stale.
+"""
 
 MAX_FOLDERS = 1000
-"""Of which policies are known; then all are asked for anew."""
+"""The most folders whose policies are cached. The cache is cleared when it is full."""
 
 SILENCE_SECONDS = 8.0
-"""A server that does not answer for so long has failed."""
+"""A server that does not reply within this time has failed."""
 
 
 _ReportFailure: TypeAlias = Callable[[str, GridError], None]
 
 
-class SmallWrites:
-    """The small chunks of one client."""
+class WriteBatcher:
+    """The batch queues for one client's writes of small chunks."""
 
     def __init__(self, placement: Placement, pool: DataPool, report: _ReportFailure) -> None:
         self._placement = placement
         self._pool = pool
         self._report = report
         self._folders: dict[tuple[int, int, str], _Folder] = {}
-        self._lanes: dict[tuple[int, Rule], _Lane] = {}
+        self._lanes: dict[tuple[int, PlacementRule], _Lane] = {}
         self._tasks = Tasks("storing small chunks")
         self._closed = False
 
@@ -75,7 +78,7 @@ class SmallWrites:
         :raises NoSpace: if no server has space for the chunk.
         """
         if self._closed:
-            raise Unavailable("this client is closed", advice="connect again")
+            raise Unavailable("the client is closed", advice="connect again")
         rule = await self._rule(session, replication, origin.path, len(data))
         hasher = ChunkHasher()
         hasher.update(data)
@@ -84,19 +87,21 @@ class SmallWrites:
     def _send(
         self,
         session: OpenedSession,
-        rule: Rule,
+        rule: PlacementRule,
         origin: wire.ChunkOrigin,
         data: Bytes,
         digest: Digest,
     ) -> Deferred[Attempt]:
-        small = _Small(origin, data, digest)
+        small = _PendingChunk(origin, data, digest)
         self._lane(session, rule).small_writes.add(small)
         return small.answer
 
-    async def _rule(self, session: OpenedSession, replication: int, path: str, length: int) -> Rule:
-        """What placements for the folder of this file follow: policies may be changed.
+    async def _rule(
+        self, session: OpenedSession, replication: int, path: str, length: int
+    ) -> PlacementRule:
+        """Return the placement rule of a file's folder, asking the leader if it is not cached.
 
-        What the head answers names placements as well, which the lane takes.
+        The placements that come with the reply are passed to the rule's lane.
         """
         key = (session.id, replication, path.rpartition("/")[0])
         folder = self._folders.get(key)
@@ -116,11 +121,11 @@ class SmallWrites:
             self._lane(session, rule).place(placements)
             return rule
 
-    def _lane(self, session: OpenedSession, rule: Rule) -> _Lane:
+    def _lane(self, session: OpenedSession, rule: PlacementRule) -> _Lane:
         lane = self._lanes.get((session.id, rule))
         if lane is None:
             for idle in [key for key, lane in self._lanes.items() if lane.small_writes.idle]:
-                del self._lanes[idle]  # of sessions that ended, as a rule
+                del self._lanes[idle]  # usually the lanes of expired sessions
             allocator = Allocator(self._placement, session, rule.replication, "", rule.spread)
             lane = _Lane(self._placement.session, self._pool, self._report, allocator, self._tasks)
             self._lanes[session.id, rule] = lane
@@ -129,7 +134,7 @@ class SmallWrites:
         return lane
 
     async def close(self) -> None:
-        """What is under way fails."""
+        """Fail the pending writes."""
         self._closed = True
         for lane in self._lanes.values():
             lane.small_writes.close()
@@ -137,21 +142,21 @@ class SmallWrites:
 
 
 class _Folder:
-    """What is known of the policy of a folder."""
+    """The cached placement rule of a folder."""
 
     def __init__(self) -> None:
-        self.asking = Turns()
-        self._rule: Rule | None = None
+        self.asking = IterativeLock()
+        self._rule: PlacementRule | None = None
         self._answered_at = 0.0
 
-    def rule(self, now: float) -> Rule | None:
+    def rule(self, now: float) -> PlacementRule | None:
         return self._rule if now - self._answered_at <= PLACEMENT_SECONDS else None
 
-    def answered(self, rule: Rule, now: float) -> None:
+    def answered(self, rule: PlacementRule, now: float) -> None:
         self._rule, self._answered_at = rule, now
 
 
-class _Small(Asked[Attempt]):
+class _PendingChunk(PendingRequest[Attempt]):
     """A chunk that waits for its batch."""
 
     def __init__(self, origin: wire.ChunkOrigin, data: Bytes, digest: Digest) -> None:
@@ -161,12 +166,12 @@ class _Small(Asked[Attempt]):
         self.digest = digest
 
 
-def _count(waiting: Sequence[_Small]) -> int:
+def _count(waiting: Sequence[_PendingChunk]) -> int:
     return count_fitting((len(one.data), one.origin.ByteSize()) for one in waiting)
 
 
 class _Lane:
-    """The small chunks of one session whose placements follow the same rule."""
+    """The queue of small chunks that share a session and a placement rule."""
 
     def __init__(
         self,
@@ -184,19 +189,19 @@ class _Lane:
         self._tasks = tasks
         self._placements: deque[Sequence[head_pb2.Target]] = deque()
         self._placed_at = 0.0
-        self.small_writes: Batches[_Small] = Batches(
-            self._clock, tasks, _count, self._try, PARCELS_IN_FLIGHT
+        self.small_writes: Batcher[_PendingChunk] = Batcher(
+            self._clock, tasks, _count, self._try, BATCHES_IN_FLIGHT
         )
 
     def place(self, placements: Sequence[Sequence[head_pb2.Target]]) -> None:
-        """These may be used from now on."""
+        """Replace the prefetched placements."""
         self._placements, self._placed_at = deque(placements), self._clock.seconds()
 
-    async def _try(self, small_batch: Sequence[_Small]) -> None:
-        """One try, each chunk under a new id (R15)."""
+    async def _try(self, small_batch: Sequence[_PendingChunk]) -> None:
+        """Make one attempt to store a batch, giving each chunk a new id (R15)."""
         try:
             targets = await self._targets(small_batch)
-        except NotPermitted as error:  # which the head said of the first one's folder alone
+        except NotPermitted as error:  # the refusal applies only to the first chunk's folder
             small_batch[0].fail(error)
             for small in small_batch[1:]:
                 self.small_writes.add(small)
@@ -218,7 +223,7 @@ class _Lane:
             target.server: Deferred.fromCoroutine(self._send(target, request, body))
             for target in targets
         }
-        delivery = Delivery(self._clock, sent, self._allocator.least_replicas)
+        delivery = BatchDelivery(self._clock, sent, self._allocator.least_replicas)
         await delivery.over
         for server, answer in delivery.left.items():
             self._tasks.begin(self._wait_for(server, answer))
@@ -252,18 +257,18 @@ class _Lane:
     async def _send(
         self, target: head_pb2.Target, request: wire.StoreChunks, body: memoryview
     ) -> Mapping[ChunkId, GridError]:
-        """Store all at one server; which could not be, and why."""
+        """Store the batch on one server, and return the errors of the chunks that failed."""
         address = Address.parse(target.address)
         return await store_batch(self._pool, address, request, body, self._silence_seconds)
 
     async def _wait_for(self, server: str, answer: Deferred[Mapping[ChunkId, GridError]]) -> None:
-        """Nobody waits for a server that is late, but the head hears of it where it fails."""
+        """Wait for a late server in the background, and report it to the leader if it fails."""
         try:
             await answer
         except GridError as error:
             self._report(server, error)
 
-    async def _targets(self, small_batch: Sequence[_Small]) -> Sequence[head_pb2.Target]:
+    async def _targets(self, small_batch: Sequence[_PendingChunk]) -> Sequence[head_pb2.Target]:
         now = self._clock.seconds()
         if not self._placements or now - self._placed_at > PLACEMENT_SECONDS:
             length = sum(len(small.data) for small in small_batch)

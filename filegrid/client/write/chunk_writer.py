@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from filegrid.client.core.retry import Patience, in_vain
+from filegrid.client.core.retry import RetryBudget, as_timeout
 from filegrid.client.local.payload import Payload
-from filegrid.client.servers.context import MAX_TICKETS, Context
+from filegrid.client.servers.context import MAX_TICKETS, ClientContext
 from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.attempt import Attempt
 from filegrid.client.write.pipeline import Pipeline
@@ -25,7 +25,7 @@ class ChunkWriter:
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         allocator: Allocator,
         origin: ChunkOrigin,
         moved: Callable[[int], None],
@@ -70,7 +70,7 @@ class ChunkWriter:
 class _Retries:
     """The retry budget of one chunk, renewed whenever an attempt gets further than the others."""
 
-    def __init__(self, patience: Patience, moved: Callable[[int], None]) -> None:
+    def __init__(self, patience: RetryBudget, moved: Callable[[int], None]) -> None:
         self._patience = patience
         self._moved = moved
         self._furthest = 0
@@ -93,7 +93,7 @@ class _Retries:
             if self._refused_tickets >= MAX_TICKETS:
                 raise error
         elif not await self._patience.pause(error.retry_after_seconds):
-            raise in_vain(error)
+            raise as_timeout(error)
 
 
 def _too_few_replicas(attempt: Attempt) -> Unavailable:

@@ -1,7 +1,8 @@
-"""A file that is made of others in the grid: of one, a copy, or of several, one behind the other.
+"""Copy a file, or concatenate several files, within the grid.
 
-It shares their chunks, and no byte moves, as far as their lengths allow: all chunks of a file but
-the last have one length. What is behind an odd place is read, and written anew.
+The new file shares its sources' chunks as far as their lengths allow, because all chunks of a file
+except the last must be the same size. Data after the first misaligned chunk is read and uploaded
+again.
 """
 
 from __future__ import annotations
@@ -10,9 +11,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from filegrid.client.read.content import Content, look_up, open_content
-from filegrid.client.rpc.feature_gates import knows, need, version_wanted
+from filegrid.client.rpc.feature_gates import heads_support, version_condition, wait_for_level
 from filegrid.client.rpc.session_state import OpenedSession
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import Stat
 from filegrid.client.write.upload import StreamUpload, Upload
 from filegrid.client.write.writer import FileWriter
@@ -22,32 +23,33 @@ from filegrid.model import BLOCK_BYTES, MAX_REPLICATION
 from filegrid.net.tasks import gather
 from filegrid.protocol.wire.values_pb2 import Attributes, CopyFile, Node
 
-LEAST_CHUNK_BYTES = 1024 * 1024
-"""A file of shorter chunks is slow to read: better write it anew."""
+MIN_CHUNK_BYTES = 1024 * 1024
+"""The smallest chunk size worth sharing. Files with smaller chunks are slow to read."""
 
-LOOKS_IN_FLIGHT = 256
-"""Sources that are looked up at once; there may be thousands."""
+LOOKUPS_IN_FLIGHT = 256
+"""The number of sources looked up at once; there may be thousands."""
 
 MAX_SOURCES = 10_000
 MAX_SHARED_CHUNKS = 100_000
-"""A head takes no more in one change."""
+"""The most sources and shared chunks that a head accepts in one change."""
 
 MAX_ADDED_CHUNKS = 20_000
-"""Behind those that are shared: the change names them, and has to fit into a frame."""
+"""The most new chunks after the shared ones. The change lists them and must fit in a frame."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Joint:
-    """The file to be made.
+class Concatenation:
+    """The target of a copy or concatenation.
 
-    :ivar replication: None for what its folder says, or else the grid's setting.
-    :ivar if_version: the only version of it that may be replaced.
-    :ivar attributes: type and metadata, instead of those of its only source.
-    :ivar completes: the folder of a multipart upload to remove in the same step, so that its
-        parts and the file never count against a quota together. Needs `Level.MULTIPART`.
+    :ivar replication: the number of replicas; None follows the folder's policy or the grid's
+        default.
+    :ivar if_version: the only version of the target that may be replaced.
+    :ivar attributes: the content type and metadata, which replace those of a copied source.
+    :ivar completes: the folder of a multipart upload to remove in the same step, so that its parts
+        and the file never count against a quota together. Needs `Level.MULTIPART`.
     """
 
-    context: Context
+    context: ClientContext
     path: str
     overwrite: bool
     replication: int | None = None
@@ -57,39 +59,42 @@ class Joint:
 
     def __post_init__(self) -> None:
         if self.replication is not None and not 1 <= self.replication <= MAX_REPLICATION:
-            raise InvalidRequest(f"replication must be 1 to {MAX_REPLICATION}", self.path)
+            raise InvalidRequest(f"replication must be between 1 and {MAX_REPLICATION}", self.path)
 
     async def copy(self, source: str, if_version: int | None = None) -> Stat:
-        """:param if_version: that the source must have."""
+        """Copy `source` to the target.
+
+        :param if_version: the version that the source must have.
+        """
         session = self.context.session
         await self._need_level()
-        wanted = await version_wanted(session, if_version, source)
-        if await knows(session, Level.RIGHTS):
+        wanted = await version_condition(session, if_version, source)
+        if await heads_support(session, Level.RIGHTS):
             return await self._share([CopyFile.Source(path=source, if_version=wanted)])
-        stat = await self._look_at(source)
+        stat = await self._stat_file(source)
         attributes = self.attributes or stat.attributes()
         return await replace(self, attributes=attributes)._write([stat])
 
     async def join(self, sources: Sequence[str | Stat]) -> Stat:
-        """Of what all these hold now.
+        """Concatenate the current versions of `sources` into the target.
 
-        :raises VersionConflict: where one of them is changed meanwhile.
+        :raises VersionConflict: if a source changes during the call.
         """
         if not sources:
-            raise InvalidRequest("nothing to be joined was named", self.path)
+            raise InvalidRequest("at least one source file is required", self.path)
         await self._need_level()
         stats: list[Stat] = []
-        for start in range(0, len(sources), LOOKS_IN_FLIGHT):
-            some = sources[start : start + LOOKS_IN_FLIGHT]
+        for start in range(0, len(sources), LOOKUPS_IN_FLIGHT):
+            some = sources[start : start + LOOKUPS_IN_FLIGHT]
             stats += await gather(map(self._known, some))
         opened = await self.context.session.opened()
-        least_bytes = min(LEAST_CHUNK_BYTES, opened.chunk_bytes)
-        count, chunk_bytes = shareable(stats, least_bytes)
+        min_bytes = min(MIN_CHUNK_BYTES, opened.chunk_bytes)
+        count, chunk_bytes = shareable(stats, min_bytes)
         rest = stats[count:]
         if (
             not count
             or sum(one.size for one in rest) > MAX_ADDED_CHUNKS * chunk_bytes
-            or not await knows(self.context.session, Level.RIGHTS)
+            or not await heads_support(self.context.session, Level.RIGHTS)
         ):
             return await self._write(stats)
         shared = [CopyFile.Source(path=one.path, if_version=one.version) for one in stats[:count]]
@@ -106,7 +111,7 @@ class Joint:
         )
         writer = StreamUpload(self.context, upload, replace=self.overwrite)
         try:
-            await self._pour(rest, writer)
+            await self._copy_data(rest, writer)
             request = CopyFile(content_id=upload.content_id, sources=shared)
             request.chunks.extend(chunk.to_wire() for chunk in await writer.finish())
             stat = await self._publish(request, opened)
@@ -118,14 +123,14 @@ class Joint:
 
     async def _need_level(self) -> None:
         if self.completes:  # an older head would ignore it
-            await need(self.context.session, Level.MULTIPART)
+            await wait_for_level(self.context.session, Level.MULTIPART)
 
     async def _known(self, source: str | Stat) -> Stat:
         if isinstance(source, Stat) and source.kind == "file":
             return source
-        return await self._look_at(source if isinstance(source, str) else source.path)
+        return await self._stat_file(source if isinstance(source, str) else source.path)
 
-    async def _look_at(self, path: str) -> Stat:
+    async def _stat_file(self, path: str) -> Stat:
         stat = await look_up(self.context, path)
         if stat.kind == "link":
             stat = (await open_content(self.context, path)).stat
@@ -142,7 +147,7 @@ class Joint:
             session.end_upload(request.content_id)
 
     async def _publish(self, request: CopyFile, session: OpenedSession) -> Stat:
-        wanted = await version_wanted(self.context.session, self.if_version, self.path)
+        wanted = await version_condition(self.context.session, self.if_version, self.path)
         request.target, request.replace = self.path, self.overwrite
         request.if_target_version = wanted
         request.completes = self.completes
@@ -164,13 +169,13 @@ class Joint:
     async def _write(self, stats: Sequence[Stat]) -> Stat:
         writer = await self._writer().open()
         try:
-            await self._pour(stats, writer)
+            await self._copy_data(stats, writer)
             return await writer.publish(completes=self.completes)
         except Exception:
             await writer.abort()
             raise
 
-    async def _pour(self, stats: Sequence[Stat], writer: StreamUpload) -> None:
+    async def _copy_data(self, stats: Sequence[Stat], writer: StreamUpload) -> None:
         for stat in stats:
             reader = Content(self.context, stat).reader()
             try:
@@ -181,18 +186,17 @@ class Joint:
                 raise
 
 
-def shareable(stats: Sequence[Stat], least_bytes: int) -> tuple[int, int]:
-    """How many of the first of these can share their chunks with a file made of all.
+def shareable(stats: Sequence[Stat], min_bytes: int) -> tuple[int, int]:
+    """Return how many leading sources can share their chunks, and the resulting chunk size.
 
-    :param least_bytes: chunks of joined files are no shorter.
-    :returns: also the length that its chunks have then.
+    :param min_bytes: the smallest acceptable chunk size of a concatenation.
     """
     filled = [one for one in stats if one.size]
     if not filled:
         return len(stats), 0
     first, is_alone = filled[0], len(filled) == 1
     chunk_bytes = first.chunk_bytes if is_alone or first.chunk_count > 1 else first.size
-    if not is_alone and (chunk_bytes % BLOCK_BYTES or chunk_bytes < least_bytes):
+    if not is_alone and (chunk_bytes % BLOCK_BYTES or chunk_bytes < min_bytes):
         return 0, 0
     shared = 0
     for count, one in enumerate(stats):

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 
 from filegrid.client.rpc.change_batches import MAX_CHANGES
 from filegrid.client.rpc.session_state import OpenedSession
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.write.policy import MAX_INLINE_REQUEST_BYTES
 from filegrid.errors import Busy, GridError, NotInline
 from filegrid.model import digests_of
@@ -18,7 +18,7 @@ from filegrid.protocol.wire.values_pb2 import Node, Publish
 
 
 async def publish_inline(
-    context: Context, session: OpenedSession, request: Publish, data: bytes
+    context: ClientContext, session: OpenedSession, request: Publish, data: bytes
 ) -> Node | None:
     """Publish a file whose whole content is `data`.
 
@@ -26,7 +26,7 @@ async def publish_inline(
     """
     _attach(session, request, data)
     try:
-        return await context.session.change(request, Node, session, gives_way=bool(data))
+        return await context.session.change(request, Node, session, fail_if_busy=bool(data))
     except (Busy, NotInline) as error:
         if isinstance(error, Busy) and not data:  # an empty file has no other route
             raise
@@ -35,7 +35,7 @@ async def publish_inline(
 
 
 async def publish_inline_batch(
-    context: Context, session: OpenedSession, files: Sequence[tuple[Publish, bytes]]
+    context: ClientContext, session: OpenedSession, files: Sequence[tuple[Publish, bytes]]
 ) -> list[Node | GridError | None]:
     """Publish one batch from :func:`split_into_batches` in a single request.
 
@@ -69,7 +69,7 @@ def _attach(session: OpenedSession, request: Publish, data: bytes) -> None:
 
 
 def _record_refusal(
-    context: Context, session: OpenedSession, request: Publish, outcome: object
+    context: ClientContext, session: OpenedSession, request: Publish, outcome: object
 ) -> None:
     """Remember why the heads declined inline data, because they would decline the next file too."""
     now = context.runtime.clock.seconds()

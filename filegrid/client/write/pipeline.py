@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from filegrid.client.local.payload import Payload
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.attempt import Attempt
 from filegrid.errors import (
@@ -33,7 +33,7 @@ class Pipeline:
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         allocator: Allocator,
         origin: wire.ChunkOrigin,
         payload: Payload,
@@ -97,21 +97,23 @@ class Pipeline:
             )
         except Cancelled:
             raise
-        except TicketRefused as refusal:  # it has ended; the next placement brings another one
+        except TicketRefused as refusal:  # the ticket expired; the next placement brings a new one
             return _Sent(failures={first.server: refusal}, blamed=())
         except GridError as error:
             self._context.report(first.server, error)
             return _Sent(failures={first.server: error}, blamed={first.server})
         if written.digest != digest or written.length != payload.length:
-            other = IntegrityError("a chunk server stored other bytes", first.server)
+            other = IntegrityError(
+                "the chunk server stored data that differs from what was sent", first.server
+            )
             return _Sent(failures={first.server: other}, blamed={first.server})
         failures = {one.server: from_fault(one.fault) for one in written.failures}
         blamed: set[str] = set()
-        if failures:  # those behind the first that failed are only out of reach
+        if failures:  # servers after the first failure were merely not reached
             failed = written.failures[0]
             via = ""
             if failed.unreached:
-                # By the one before it: we may reach it, and them, ourselves.
+                # Its predecessor could not reach it, but this client may be able to.
                 names = [target.server for target in pipeline]
                 via = names[names.index(failed.server) - 1]
                 self._context.ways.learn(via, failed.server)
@@ -131,10 +133,11 @@ class Pipeline:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Sent:
-    """What came of one pipeline.
+    """The result of sending a chunk through one pipeline.
 
-    :ivar digest: of what is stored; None where nothing is.
-    :ivar failures: why servers do not have it; :ivar blamed: those that are to be avoided for it.
+    :ivar digest: the digest of the stored data; None if no server stored it.
+    :ivar failures: the error of each server that did not store it.
+    :ivar blamed: the servers to avoid as a result.
     """
 
     digest: Digest | None = None
@@ -144,7 +147,7 @@ class _Sent:
 
 
 class _SourceFailed(Exception):
-    """The bytes cannot be had, which no other chunk server mends."""
+    """The payload could not be read, so trying another chunk server would not help."""
 
     def __init__(self, error: GridError) -> None:
         super().__init__(str(error))

@@ -1,8 +1,7 @@
 """Resumable uploads of large files: the next upload continues where an interrupted one stopped.
 
-The chunks that are there get a hidden name beside the file that they are to be, again and again
-while others are on their way; at the end it is renamed. A file that is sent within a second never
-has another name.
+Durable chunks are periodically published as a checkpoint: a hidden part file next to the target,
+which is renamed at the end. A file that uploads within a second never has a checkpoint.
 """
 
 from __future__ import annotations
@@ -12,16 +11,16 @@ from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
 
-from filegrid.client.core.paths import findable
+from filegrid.client.core.paths import lookup_path
 from filegrid.client.local.compare import is_same, local_digests
 from filegrid.client.local.partial_file import TOKEN_LETTERS, is_partial, partial_name
 from filegrid.client.local.payload import FilePayload
 from filegrid.client.local.source import LocalSource
-from filegrid.client.namespace import Names
+from filegrid.client.namespace import NamespaceOperations
 from filegrid.client.read.content import Content, open_content
-from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.rpc.feature_gates import heads_support
 from filegrid.client.stat import Stat
-from filegrid.client.write.append import Base, look_at_base
+from filegrid.client.write.append import AppendBase, plan_append
 from filegrid.client.write.upload import Upload
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import (
@@ -37,26 +36,27 @@ from filegrid.net.tasks import release_if_cancelled
 
 MIN_CHECKPOINT_SECONDS = 1.0
 MAX_CHECKPOINT_SECONDS = 10.0
-"""Between two times that it is saved what there is: a tenth of what it took so far, as the heads
-have the more to do the longer it is. What came after the last time may have to be sent again."""
+"""The bounds of the checkpoint interval, which is a tenth of the elapsed time because the heads'
+work grows with the file. Data sent after the last checkpoint may have to be sent again.
+"""
 
 
 async def upload_resumably(
-    client: Names, writer: FileWriter, path: Path, kept: Callable[[int], None]
+    client: NamespaceOperations, writer: FileWriter, path: Path, kept: Callable[[int], None]
 ) -> Stat:
-    """Upload a file as :meth:`FileWriter.from_path` does.
+    """Upload a local file, resuming from the checkpoint of an earlier upload if there is one.
 
-    :param kept: told how many bytes were there already.
-    :raises SourceChanged: where it changes meanwhile.
+    :param kept: called with the number of bytes that were already stored.
+    :raises SourceChanged: if the file changes during the upload.
     """
     run = client.context.runtime.threads.run
     source = await release_if_cancelled(run(LocalSource, path), LocalSource.close)
     upload = _ResumableUpload(client, writer.with_local_attributes(source.info), source)
     try:
         return await upload.run(kept)
-    except (AlreadyExists, NoSuchPath, VersionConflict):  # somebody else sends it, too
+    except (AlreadyExists, NoSuchPath, VersionConflict):  # a concurrent upload of the same file
         return await writer.from_path(path, is_file=True)
-    except NoSpace:  # a quota may have room for the new version, but not beside the old one
+    except NoSpace:  # the quota may fit the new version only in place of the old one
         if not await upload.give_up():
             raise
         return await writer.from_path(path, is_file=True)
@@ -65,31 +65,33 @@ async def upload_resumably(
 
 
 class _ResumableUpload:
-    """One file.
+    """The resumable upload of one file.
 
-    :param writer: says what is to be made of it.
+    :param writer: supplies the target path and the options.
     """
 
-    def __init__(self, client: Names, writer: FileWriter, source: LocalSource) -> None:
+    def __init__(
+        self, client: NamespaceOperations, writer: FileWriter, source: LocalSource
+    ) -> None:
         self._client = client
         self._context = client.context
         self._writer = writer
         self._source = source
-        self._base: Base | None = None
-        self._version = 0  # of what is saved so far
+        self._base: AppendBase | None = None
+        self._version = 0  # the version of the checkpoint
         self._may_save = True
         self._folder, _, name = writer.path.rpartition("/")
-        state = f"{source.size} {source.info.st_mtime_ns}"  # what is left of another is of no use
+        state = f"{source.size} {source.info.st_mtime_ns}"  # identifies this state of the source
         self._name = partial_name(name, sha256(state.encode()).hexdigest()[:TOKEN_LETTERS])
         self._part = f"{self._folder}/{self._name}"
 
     async def run(self, kept: Callable[[int], None]) -> Stat:
         try:
-            content = await open_content(self._context, findable(self._part))
+            content = await open_content(self._context, lookup_path(self._part))
         except NoSuchPath:
             await self._writer.check_target()
         else:
-            if await self._goes_on(content):
+            if await self._try_resume(content):
                 kept(content.stat.size)
             else:
                 await self._client.remove(self._part, now=True)
@@ -102,16 +104,16 @@ class _ResumableUpload:
         )
 
     async def give_up(self) -> bool:
-        """Remove what is there so far; whether there was any."""
+        """Remove the checkpoint, and return whether there was one."""
         if self._version:
             await self._client.remove(self._part, now=True)
         return bool(self._version)
 
-    async def _goes_on(self, content: Content) -> bool:
-        """Whether what an earlier upload left is what this file begins with."""
-        base = await look_at_base(self._context, content, takes_parts=True)
+    async def _try_resume(self, content: Content) -> bool:
+        """Adopt an earlier checkpoint if it is a prefix of the file, and return whether it is."""
+        base = await plan_append(self._context, content, takes_parts=True)
         size, runtime = content.stat.size, self._context.runtime
-        if size == self._source.size:  # all but the name
+        if size == self._source.size:  # only the rename is missing
             base = replace(base, kept_bytes=size - len(base.digests) * base.chunk_bytes)
             is_same_file = await is_same(runtime, self._source.path, content.stat)
         else:
@@ -122,7 +124,7 @@ class _ResumableUpload:
         return is_same_file
 
     async def _send(self) -> Stat:
-        """Send what is not there yet. The file has its name then, unless some of it was saved."""
+        """Send the remaining data. Publish to the part file if it exists, or else to the target."""
         writer, source = self._writer, self._source
         upload = Upload(
             self._context,
@@ -161,27 +163,28 @@ class _ResumableUpload:
             raise
 
     async def _save(self, upload: Upload) -> bool:
-        """Let the next upload find the chunks that are there; whether there are new ones."""
+        """Publish a checkpoint, and return whether it added any chunks."""
         if not upload.has_more_to_save or not self._may_save:
             return False
         if not self._version:
-            self._may_save = await self._may_leave_some()
+            self._may_save = await self._can_checkpoint()
         if self._may_save:
             self._version = (await upload.save(self._part, self._version)).version
         return self._may_save
 
-    async def _may_leave_some(self) -> bool:
-        """Whether we may append to a file, and rename it: who may only add files may not.
+    async def _can_checkpoint(self) -> bool:
+        """Return whether the client may append to and rename a file; `add` permission is not
+        enough.
 
-        What was left of earlier states of the file is removed.
+        Checkpoints of earlier states of the source are removed.
         """
-        if not await knows(self._context.session, Level.RIGHTS):
+        if not await heads_support(self._context.session, Level.RIGHTS):
             return False
         try:
             await self._client.remove(self._part, now=True)
         except NoSuchPath:
             pass
-        except (InvalidPath, NotPermitted):  # the former where its path would be too long
+        except (InvalidPath, NotPermitted):  # InvalidPath if the part's path is too long
             return False
         stem = self._name[:-TOKEN_LETTERS]
         page, _ = await self._client.list_page(self._folder or "/", stem)

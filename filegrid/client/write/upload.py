@@ -1,4 +1,4 @@
-"""One new version of a file: its chunks into the grid, then its name, in one step."""
+"""Upload one version of a file: store its chunks, then publish it atomically."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from itertools import takewhile
 from filegrid.client.core.window import Window
 from filegrid.client.local.payload import Payload, SpooledPayload, flat, hash_payload
 from filegrid.client.rpc.session_state import OpenedSession
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import Stat
 from filegrid.client.write.allocation import Allocator
-from filegrid.client.write.append import Base
+from filegrid.client.write.append import AppendBase
 from filegrid.client.write.chunk_writer import ChunkWriter
 from filegrid.client.write.inline import publish_inline
 from filegrid.client.write.policy import is_inline
@@ -29,32 +29,33 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Bytes
 
 CHUNKS_IN_FLIGHT = 3
-"""While one chunk is synced at the end of its pipeline, the next ones fill the network."""
+"""The number of concurrent chunks, which keeps the network busy while one chunk is synced."""
 
 MANIFEST_PAGE = 4096
-"""Chunks in one change: some 250 KiB, which no other change should have to wait for."""
+"""The most chunks in one change. That is about 250 KiB, which limits the delay of other changes."""
 
 
 class Upload:
-    """A version being made. Nothing is seen of it before :meth:`publish` returns.
+    """A new version of a file, which is invisible until it is published.
 
-    :param replication: None for what the policy of the folder says, or else the grid's setting.
-    :param base: what is kept of the version that this one continues.
-    :param moved: told how many more bytes have gone out.
-    :param attributes: what its owner says of it.
-    :param chunk_bytes: length of its chunks, where it is not the grid's usual one.
-    :param first_index: of the first chunk that is added, where others are to be before it.
-    :ivar content_id: names the version.
+    :param replication: the number of replicas; None follows the folder's policy or the grid's
+        default.
+    :param base: the data reused from the version that this one continues.
+    :param moved: called with each further number of bytes sent.
+    :param attributes: the attributes of the new version.
+    :param chunk_bytes: the chunk size; None for the grid's default.
+    :param first_index: the index of the first new chunk, if shared chunks will precede it.
+    :ivar content_id: the id of the new version.
     """
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         session: OpenedSession,
         path: str,
         *,
         replication: int | None = None,
-        base: Base | None = None,
+        base: AppendBase | None = None,
         moved: Callable[[int], None] | None = None,
         attributes: values_pb2.Attributes | None = None,
         chunk_bytes: int | None = None,
@@ -70,9 +71,9 @@ class Upload:
         self.content_id = session.begin_upload()
         self._replication = replication or 0
         self._chunks: list[Chunk | None] = []
-        self._saved: Base | None = None  # what :meth:`save` has published, with the base
+        self._saved: AppendBase | None = None  # the base plus what :meth:`save` has published
         self._saved_chunks = 0
-        self._whole = Digest(b"")  # of the chunk of which a part is kept
+        self._whole = Digest(b"")  # the digest of the partly reused chunk
         self.size = base.size if base else 0
         self._window = Window(CHUNKS_IN_FLIGHT)
         wanted = replication or (base.replication if base else 0)
@@ -93,19 +94,19 @@ class Upload:
 
     @property
     def next_bytes(self) -> int:
-        """How long the next chunk may be."""
+        """The maximum length of the next chunk."""
         return self.chunk_bytes - self.size % self.chunk_bytes
 
     def expect(self, chunks: int) -> None:
-        """So many chunks are going to be added, and no more."""
+        """Announce the total number of chunks that will be added."""
         self._chunk_count = self._first_index + chunks
         self.allocator.expect(chunks)
 
     async def add(self, payload: Payload, *, last: bool = False) -> None:
-        """Begin to store the next chunk, as soon as there is room for one more in flight.
+        """Start storing the next chunk, waiting if too many are in flight.
 
-        :param last: whether no other follows; it is known as well where :meth:`expect` was said.
-        :raises GridError: why a chunk before it could not be stored.
+        :param last: whether this is the last chunk; unnecessary after :meth:`expect`.
+        :raises GridError: if an earlier chunk could not be stored.
         """
         index = len(self._chunks)
         if last:
@@ -118,11 +119,11 @@ class Upload:
         try:
             await self._window.add(self._store(index, payload, self._chunk_count))
         except BaseException:
-            self.let_go(payload)
+            self.release_payload(payload)
             raise
 
     def _is_inline(self, payload: Payload) -> bool:
-        """Whether it is the whole file, and short enough to be published with it."""
+        """Return whether the payload is the whole file and can be sent as inline data."""
         is_all = self._chunk_count == 1 and payload.length == self.size
         now = self._context.runtime.clock.seconds()
         return (
@@ -132,9 +133,9 @@ class Upload:
         )
 
     async def join(self) -> None:
-        """Return once every chunk that was added is durable.
+        """Wait until every added chunk is durable.
 
-        :raises GridError: why one could not be stored.
+        :raises GridError: if a chunk could not be stored.
         """
         inline, self._inline = self._inline, None
         if inline is not None:
@@ -142,26 +143,26 @@ class Upload:
         await self._window.join()
 
     async def settle(self) -> bool:
-        """Return once one more chunk is durable; False where all are, as after :meth:`join`."""
+        """Wait until one more chunk is durable, and return whether any are still in flight."""
         return await self._window.settle()
 
     @property
     def chunks(self) -> list[Chunk]:
-        """Those that were added and are durable."""
+        """The added chunks that are durable."""
         return [chunk for chunk in self._chunks if chunk is not None]
 
     @property
     def has_more_to_save(self) -> bool:
-        """Whether :meth:`save` has something to do."""
+        """Whether a new checkpoint would contain more chunks than the last one."""
         return len(self._chunks) > self._saved_chunks and bool(self._chunks[self._saved_chunks])
 
     async def save(self, path: str, base_version: int) -> Stat:
-        """Publish all chunks up to the first that is not durable yet as a file of its own, while
-        the others are on their way. What is published next has to continue that.
+        """Publish the leading durable chunks at `path` as a checkpoint, while the rest are sent.
 
-        It is for versions of whole chunks, all but the last.
+        The next publication must continue this checkpoint. All chunks except the last must be full.
 
-        :param base_version: what was saved before, or the version that this one continues.
+        :param base_version: the version of the previous checkpoint, or the version that this upload
+            continues.
         """
         there = takewhile(bool, self._chunks[self._saved_chunks :])
         chunks = [chunk for chunk in there if chunk is not None]
@@ -181,7 +182,7 @@ class Upload:
         finally:
             self._session.end_upload(request.content_id)
         self._saved_chunks += len(chunks)
-        self._saved = Base(
+        self._saved = AppendBase(
             chunk_bytes=self.chunk_bytes,
             replication=stat.replication,
             digests=digests,
@@ -201,20 +202,20 @@ class Upload:
         passing: bool = False,
         completes: str = "",
     ) -> Stat:
-        """Give the version its path, once all its chunks are durable.
+        """Publish the version at its path once all of its chunks are durable.
 
-        :param replace: whether a file that has the path may be replaced.
+        :param replace: whether an existing file may be replaced.
         :param base_version: the version that this one continues; 0 for none (R11).
         :param if_version: the only version that may be replaced; 0 for any.
-        :param md5: of the contents, where somebody has it.
-        :param metadata: more of it, which is known only once all bytes have come.
-        :param path: instead of the one that the upload was begun for.
-        :param passing: whether the version before need not be kept in the trash, as its writer has
-            only gone on.
+        :param md5: the MD5 of the content, if it is known.
+        :param metadata: additional metadata that is known only after the last byte.
+        :param path: a path to use instead of the upload's original one.
+        :param passing: whether the previous version was an intermediate one of the same writer,
+            which need not be kept in the trash.
         :param completes: the folder of a multipart upload to remove in the same step.
-        :raises AlreadyExists: where there is a file and `replace` is false.
-        :raises VersionConflict: where the file has another version by now.
-        :raises OutcomeUnknown: where no answer came.
+        :raises AlreadyExists: if the file exists and `replace` is false.
+        :raises VersionConflict: if the file's version has changed.
+        :raises OutcomeUnknown: if no reply arrived.
         """
         request = values_pb2.Publish(
             path=path or self._path,
@@ -243,7 +244,7 @@ class Upload:
     async def _write(
         self, request: values_pb2.Publish, chunks: list[Chunk]
     ) -> tuple[Stat, list[Digest]]:
-        """Publish these chunks behind those that are there; with the digests of all."""
+        """Publish these chunks after the reused ones, and return the Stat and all chunk digests."""
         digests = [chunk.digest for chunk in chunks]
         base = self._saved or self._base
         if base is not None:
@@ -260,7 +261,7 @@ class Upload:
         return Stat.from_wire(node), digests
 
     async def _publish_inline(self, request: values_pb2.Publish, payload: Payload) -> Stat | None:
-        """Publish a short file with its contents; None where the heads do not take them now."""
+        """Publish the file inline, or return None if the heads decline the data."""
         inline = values_pb2.Publish()
         inline.CopyFrom(request)
         inline.continues = self._base is not None and self._base.takes_parts
@@ -275,7 +276,7 @@ class Upload:
         return Stat.from_wire(node)
 
     async def abort(self) -> None:
-        """Give it up; what was stored is collected once the heads have heard of it (R14)."""
+        """Abort the upload. Its chunks are collected once the heads learn of the abort (R14)."""
         if self._inline is not None:
             self._inline.release()
         await self._window.cancel()
@@ -291,7 +292,7 @@ class Upload:
             await self._context.session.change(request, Done, self._session)
         except OutcomeUnknown as error:
             raise Unavailable(
-                "the manifest could not be written; nothing was published",
+                "the manifest could not be written, so nothing was published",
                 self._path,
                 advice="upload it again",
             ) from error
@@ -313,11 +314,14 @@ class Upload:
                 raise
             raise error.about(self._path) from error
         finally:
-            self.let_go(payload)
+            self.release_payload(payload)
 
-    def let_go(self, payload: Payload) -> None:
-        """Its bytes are not needed any more. To close a temporary file takes as long as the disk
-        still writes of it: tenths of a second, in which nobody else shall have to wait."""
+    def release_payload(self, payload: Payload) -> None:
+        """Release a payload, in a thread if it is backed by a file.
+
+        Closing a temporary file waits for its pending disk writes, which can take tenths of a
+        second.
+        """
         if payload.in_memory:
             payload.release()
         else:
@@ -325,16 +329,18 @@ class Upload:
 
 
 class StreamUpload:
-    """An upload whose bytes come one after the other, of a length that nobody knows yet.
+    """An upload of sequentially written data of unknown length; get one from `open_write`.
 
-    :param replace: as of :meth:`Upload.publish`; so `base_version` and `if_version`.
-    :param appends: to a file, of which there was none: to one that has come meanwhile is a
-        conflict, as to one that has changed.
+    :param replace: whether an existing file may be replaced.
+    :param base_version: the version that this one continues; 0 for none.
+    :param if_version: the only version that may be replaced; 0 for any.
+    :param appends: whether this is an append to a file that did not exist. If another client
+        creates the file first, publishing raises VersionConflict.
     """
 
     def __init__(
         self,
-        context: Context,
+        context: ClientContext,
         upload: Upload,
         *,
         replace: bool,
@@ -348,26 +354,26 @@ class StreamUpload:
         self._base_version = base_version
         self._if_version = if_version
         self._appends = appends
-        self._is_whole = True
+        self._is_complete = True
         self._payload: SpooledPayload | None = None
 
     @property
     def size(self) -> int:
-        """Bytes so far, those of the version that this one continues with them."""
+        """The number of bytes so far, including those of the version being appended to."""
         return self._upload.size + (self._payload.length if self._payload else 0)
 
     async def write(self, data: Bytes) -> None:
-        """Take the next bytes, and return once there is room for more.
+        """Write the next bytes, waiting while the upload buffers are full.
 
-        :raises GridError: why what was taken before could not be stored.
+        :raises GridError: if earlier data could not be stored.
         """
-        self._need_whole()
-        self._is_whole = False  # until all of this is taken
+        self._check_complete()
+        self._is_complete = False  # until all of `data` is buffered
         with flat(data) as view:
             at = 0
             while at < len(view):
                 if self._payload is not None and self._payload.length == self._upload.next_bytes:
-                    await self._flush()  # not before more follows: the last chunk says that it is
+                    await self._flush()  # delayed, because the last chunk must be marked as last
                 payload = self._payload or SpooledPayload(self._context.spool)
                 self._payload = payload
                 part = view[at : at + self._upload.next_bytes - payload.length]
@@ -376,8 +382,8 @@ class StreamUpload:
                 else:
                     await self._context.runtime.threads.run(payload.append, part)
                 at += len(part)
-                part.release()  # a thread keeps what it was given, and the caller wants it back
-        self._is_whole = True
+                part.release()  # a thread may still refer to the caller's buffer
+        self._is_complete = True
 
     async def publish(
         self,
@@ -387,9 +393,18 @@ class StreamUpload:
         path: str | None = None,
         completes: str = "",
     ) -> Stat:
-        """The end of the bytes: as :meth:`Upload.publish`, which may be tried again with another
-        path where there is a file."""
-        self._need_whole()
+        """Finish the upload, publish the file atomically, and return its :class:`Stat`.
+
+        :param md5: the MD5 of the content, if it is known.
+        :param metadata: additional metadata that is known only after the last byte.
+        :param path: a path to use instead of the upload's original one.
+        :param completes: the folder of a multipart upload to remove in the same step.
+        :raises AlreadyExists: if the file exists and may not be replaced. The call can be repeated
+            with another `path`.
+        :raises VersionConflict: if the file's version has changed.
+        :raises OutcomeUnknown: if no reply arrived.
+        """
+        self._check_complete()
         await self._flush(last=True)
         try:
             return await self._upload.publish(
@@ -405,29 +420,31 @@ class StreamUpload:
             if not self._appends:
                 raise
             raise VersionConflict(
-                "it was made meanwhile", error.subject, advice="append to it again"
+                "another client created the file during the append",
+                error.subject,
+                advice="append to it again",
             ) from error
 
     async def finish(self) -> list[Chunk]:
-        """The end of the bytes, where somebody else publishes them: all are durable."""
-        self._need_whole()
+        """Finish the upload without publishing it, and return its chunks once all are durable."""
+        self._check_complete()
         await self._flush(last=True)
         await self._upload.join()
         return self._upload.chunks
 
-    def _need_whole(self) -> None:
-        """:raises InvalidRequest: where bytes are missing, as a write failed or was cancelled."""
-        if not self._is_whole:
+    def _check_complete(self) -> None:
+        """Raise InvalidRequest if data is missing because a write failed or was cancelled."""
+        if not self._is_complete:
             raise InvalidRequest(
-                "not all bytes were taken, so nothing is published",
-                advice="abort it, and begin anew",
+                "an earlier write failed or was cancelled, so the upload is incomplete",
+                advice="abort the upload and start again",
             )
 
     async def abort(self) -> None:
-        """As :meth:`Upload.abort`."""
+        """Abort the upload without publishing anything. Its chunks are garbage collected."""
         payload, self._payload = self._payload, None
         if payload is not None:
-            self._upload.let_go(payload)
+            self._upload.release_payload(payload)
         await self._upload.abort()
 
     async def _flush(self, *, last: bool = False) -> None:

@@ -12,16 +12,16 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from filegrid.client.core.attributes import NOT_KEPT, merged_with_local
+from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED, merged_with_local
 from filegrid.client.local.compare import local_digests
 from filegrid.client.local.payload import BytesPayload, FilePayload, flat
-from filegrid.client.local.source import LocalSource, Whole, open_source
+from filegrid.client.local.source import LoadedFile, LocalSource, open_source
 from filegrid.client.local.streams import local_errors, read_piece
 from filegrid.client.read.content import look_up, open_content
-from filegrid.client.rpc.feature_gates import gone_on, version_wanted
-from filegrid.client.servers.context import Context
+from filegrid.client.rpc.feature_gates import version_condition, version_conflict
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import Stat
-from filegrid.client.write.append import look_at_base
+from filegrid.client.write.append import plan_append
 from filegrid.client.write.inline import publish_inline
 from filegrid.client.write.policy import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.client.write.upload import StreamUpload, Upload
@@ -59,7 +59,7 @@ class FileWriter:
     :ivar chunk_bytes: the chunk size, a multiple of 64 KiB; None for the grid's default.
     """
 
-    context: Context
+    context: ClientContext
     path: str
     replication: int | None = None
     overwrite: bool = False
@@ -72,19 +72,23 @@ class FileWriter:
     def __post_init__(self) -> None:
         chunk_bytes = BLOCK_BYTES if self.chunk_bytes is None else self.chunk_bytes
         if not 0 < chunk_bytes <= MAX_CHUNK_BYTES or chunk_bytes % BLOCK_BYTES:
-            raise InvalidRequest(f"chunk_bytes is a multiple of {BLOCK_BYTES}", self.path)
+            raise InvalidRequest(
+                f"chunk_bytes must be a multiple of {BLOCK_BYTES} between {BLOCK_BYTES} and "
+                f"{MAX_CHUNK_BYTES}",
+                self.path,
+            )
         check_replication(self.replication, self.path)
 
     async def from_path(self, source: Path, *, is_file: bool = False) -> Stat:
-        """Upload a file of this machine. One that grows meanwhile, as logs do, is stored as long as
-        it was at first, and that is noted.
+        """Upload a local file. A file that grows is stored at its original length, with a warning.
 
-        :param is_file: as of :func:`open_source`.
-        :raises SourceChanged: where it changed otherwise; nothing is published then.
+        :param is_file: whether to reject a pipe or device, because the path was listed as a regular
+            file.
+        :raises SourceChanged: if the file changed in any other way. Nothing is published.
         """
         opening = self.context.runtime.threads.run(partial(open_source, source, is_file=is_file))
-        opened = await release_if_cancelled(opening, _let_go)
-        if isinstance(opened, Whole):
+        opened = await release_if_cancelled(opening, _close)
+        if isinstance(opened, LoadedFile):
             return await self.with_local_attributes(opened.info).from_bytes(opened.data)
         try:
             if isinstance(opened, LocalSource):
@@ -98,10 +102,10 @@ class FileWriter:
         return replace(self, attributes=merged_with_local(info, self.attributes))
 
     async def from_bytes(self, data: Bytes) -> Stat:
-        """Upload what is in memory; it must not change before this returns."""
+        """Upload data from memory. It must not change before the call returns."""
         view = flat(data)
         if stat := await self._from_inline(view):
-            return self._kept(stat)
+            return self._check_attributes(stat)
         if len(view) > MAX_UNCHECKED_BYTES:
             await self.check_target()
         upload = await self._upload()
@@ -110,14 +114,14 @@ class FileWriter:
         try:
             for start in range(0, len(view), chunk_bytes):
                 await upload.add(BytesPayload(view[start : start + chunk_bytes]))
-            return self._kept(await self._publish(upload))
+            return self._check_attributes(await self._publish(upload))
         except Exception:
             await upload.abort()
             raise
 
     async def _from_inline(self, data: memoryview) -> Stat | None:
         """Publish the file inline, or return None if its data must go to chunk servers."""
-        if_version = await version_wanted(self.context.session, self.if_version, self.path)
+        if_version = await version_condition(self.context.session, self.if_version, self.path)
         session, now = await self.context.session.opened(), self.context.runtime.clock.seconds()
         chunk_bytes = self.chunk_bytes or session.chunk_bytes
         length = len(data)
@@ -144,7 +148,7 @@ class FileWriter:
         return Stat.from_wire(node)
 
     async def from_stream(self, stream: BinaryIO) -> Stat:
-        """Upload the rest of a file object; it is read in a thread, never by two at once."""
+        """Upload the rest of a file object, which is read by one worker thread at a time."""
         writer = await self.open()
         try:
             while piece := await self.context.runtime.threads.run(_read, stream):
@@ -155,10 +159,9 @@ class FileWriter:
             raise
 
     async def open(self) -> StreamUpload:
-        """An upload of bytes that come later.
+        """Start a streamed upload.
 
-        :raises AlreadyExists: where there is a file that may not be replaced; and as
-            :meth:`check_target`.
+        :raises GridError: if :meth:`check_target` finds that the file could not be published.
         """
         await self.check_target()
         upload = await self._upload()
@@ -166,22 +169,22 @@ class FileWriter:
         return StreamUpload(self.context, upload, replace=self.overwrite, if_version=if_version)
 
     async def open_appending(self) -> StreamUpload:
-        """An upload that begins with what the file holds now, where there is one.
+        """Start a streamed upload that appends to the file, or creates it.
 
-        What is kept of it stays where it is; the rest of its last chunk is read, and written with
-        what is added. Publishing it raises VersionConflict where somebody else changed the file
-        meanwhile.
+        Existing data is reused in place, except for a tail of the last chunk, which is read and
+        uploaded with the new data. Publishing raises VersionConflict if another client has changed
+        the file.
         """
         try:
             content = await open_content(self.context, self.path)
         except NoSuchPath:
             return StreamUpload(self.context, await self._upload(), replace=False, appends=True)
         stat = content.stat
-        base = await look_at_base(self.context, content, takes_parts=content.takes_parts)
+        base = await plan_append(self.context, content, takes_parts=content.takes_parts)
         upload = Upload(
             self.context,
             await self.context.session.opened(),
-            stat.path,  # where links at this path lead
+            stat.path,  # the path after resolving links
             replication=self.replication,
             base=base,
             moved=self.moved,
@@ -200,8 +203,8 @@ class FileWriter:
     async def check_target(self) -> None:
         """Raise now the error that publishing would raise, before any data is sent.
 
-        :raises AlreadyExists, IsAFolder, VersionConflict: of the path.
-        :raises NoSuchPath, NotAFolder: of the folder that it should be in.
+        :raises AlreadyExists, IsAFolder, VersionConflict: if the path cannot be replaced.
+        :raises NoSuchPath, NotAFolder: if its parent is not a folder.
         """
         try:
             found = await look_up(self.context, self.path)
@@ -210,14 +213,14 @@ class FileWriter:
             if not (await look_up(self.context, parent)).is_folder:
                 raise NotAFolder("this is a file, not a folder", parent) from None
             if self.if_version is not None:
-                raise gone_on(self.path) from None
+                raise version_conflict(self.path) from None
             return
         if found.is_folder:
             raise IsAFolder("this is a folder", self.path)
         if self.if_version not in (None, found.version):
-            raise gone_on(self.path)
+            raise version_conflict(self.path)
         if not self.overwrite and self.if_version is None:
-            raise AlreadyExists("it exists already", self.path, advice=TO_REPLACE)
+            raise AlreadyExists("already exists", self.path, advice=TO_REPLACE)
 
     async def _from_source(self, source: LocalSource) -> Stat:
         if source.size > MAX_UNCHECKED_BYTES:
@@ -231,7 +234,7 @@ class FileWriter:
                 await upload.add(FilePayload(source, start, length))
             await upload.join()
             await self.check_source(source, [chunk.digest for chunk in upload.chunks], chunk_bytes)
-            return self._kept(await self._publish(upload))
+            return self._check_attributes(await self._publish(upload))
         except Exception:
             await upload.abort()
             raise
@@ -239,32 +242,33 @@ class FileWriter:
     async def check_source(
         self, source: LocalSource, sent: Sequence[Digest], chunk_bytes: int
     ) -> None:
-        """What was sent is what the file began with at one moment: at most it was added to.
+        """Verify that the uploaded data is a consistent prefix of the file, which may have grown.
 
-        :param sent: digests of its chunks.
-        :raises SourceChanged: where it is not.
+        :param sent: the digests of the uploaded chunks.
+        :raises SourceChanged: if the file changed in any other way.
         """
         if not await self.context.runtime.threads.run(source.check_whole):
             return
         if await local_digests(self.context.runtime, source, chunk_bytes) != sent:
-            raise source.changed("it was changed during the upload")
+            raise source.changed("the file changed during the upload")
         if self.noted is not None:
             self.noted(
-                f"{source.path}: it grew meanwhile; stored are its first {source.size} bytes"
+                f"{source.path}: the file grew during the upload; its first {source.size} bytes "
+                "were stored"
             )
 
-    def _kept(self, stat: Stat) -> Stat:
-        """Say so where its attributes were not kept; they are, once all heads know them."""
-        said = self.attributes is not None and self.attributes.HasField("modified_ns")
-        if said and stat.modified_ns is None and self.noted is not None:
-            self.noted(NOT_KEPT)
+    def _check_attributes(self, stat: Stat) -> Stat:
+        """Return `stat`, with a warning if older heads dropped the file's attributes."""
+        has_attributes = self.attributes is not None and self.attributes.HasField("modified_ns")
+        if has_attributes and stat.modified_ns is None and self.noted is not None:
+            self.noted(ATTRIBUTES_NOT_STORED)
         return stat
 
     async def _publish(self, upload: Upload) -> Stat:
         return await upload.publish(replace=self.overwrite, if_version=self.if_version or 0)
 
     async def _upload(self) -> Upload:
-        await version_wanted(self.context.session, self.if_version, self.path)
+        await version_condition(self.context.session, self.if_version, self.path)
         return Upload(
             self.context,
             await self.context.session.opened(),
@@ -279,11 +283,11 @@ class FileWriter:
 def check_replication(replication: int | None, path: str = "") -> None:
     """Raise InvalidRequest if `replication` is out of range."""
     if replication is not None and not 1 <= replication <= MAX_REPLICATION:
-        raise InvalidRequest(f"replication is 1 to {MAX_REPLICATION}", path)
+        raise InvalidRequest(f"replication must be between 1 and {MAX_REPLICATION}", path)
 
 
-def _let_go(opened: Whole | LocalSource | BinaryIO) -> None:
-    if not isinstance(opened, Whole):
+def _close(opened: LoadedFile | LocalSource | BinaryIO) -> None:
+    if not isinstance(opened, LoadedFile):
         opened.close()
 
 

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.grid import GridClient
-from filegrid.client.read.manifest import Placed
+from filegrid.client.read.manifest import LocatedChunk
 from filegrid.errors import TicketRefused
 from filegrid.model import Address
 from filegrid.protocol.wire.chunk_pb2 import ReadChunk
@@ -44,7 +44,7 @@ class Ticketed(Checker):
         servers = [machine.node for machine in self.world.grid.chunk_servers]
         return all(isinstance(one, ChunkServer) and one._gate.is_closed for one in servers)
 
-    async def _ask(self, thief: GridClient, placed: Placed, ticket: bytes) -> None:
+    async def _ask(self, thief: GridClient, placed: LocatedChunk, ticket: bytes) -> None:
         request = ReadChunk(chunk_id=placed.chunk.id, length=placed.chunk.length, ticket=ticket)
         for replica in placed.replicas:
             if replica.state != REPLICA_STATE_GOOD:

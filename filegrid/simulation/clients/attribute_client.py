@@ -6,7 +6,7 @@ what it said: once an answer stays out it leaves the file alone for good.
 
 from __future__ import annotations
 
-from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.rpc.feature_gates import heads_support
 from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
 from filegrid.levels import Level
@@ -91,7 +91,7 @@ class Owner(Actor):
     async def _may_say(self) -> bool:
         """Not before all heads know how to keep it."""
         try:
-            return await knows(self.client.access.session, Level.ATTRIBUTES)
+            return await heads_support(self.client.access.session, Level.ATTRIBUTES)
         except NOT_DONE:
             return False
 

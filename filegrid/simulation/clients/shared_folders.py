@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterator
 from typing import Any
 
-from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.rpc.feature_gates import heads_support
 from filegrid.errors import (
     AlreadyExists,
     ContentCollected,
@@ -105,7 +105,7 @@ class Neighbour(Actor):
     async def _copies_at_once(self) -> bool:
         """Not before the heads agree on what they know: until then bytes are read and written."""
         try:
-            return await knows(self.client.access.session, Level.RIGHTS)
+            return await heads_support(self.client.access.session, Level.RIGHTS)
         except NOT_DONE:
             return False
 

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.core.batching import Asked, Batches
+from filegrid.client.core.batching import Batcher, PendingRequest
 from filegrid.errors import Unavailable
 from filegrid.net.tasks import Tasks
 
@@ -16,12 +16,14 @@ class Failing(SynchronousTestCase):
     def test_thousands(self) -> None:
         """Where each batch fails at once, as on a link that is down, all are answered."""
 
-        async def carry(batch: Sequence[Asked[None]]) -> None:
+        async def carry(batch: Sequence[PendingRequest[None]]) -> None:
             raise Unavailable("the link is down")
 
         clock = Clock()
-        batches: Batches[Asked[None]] = Batches(clock, Tasks("a test"), lambda _: 1, carry, 2)
-        asked: list[Asked[None]] = [Asked() for _ in range(5000)]
+        batches: Batcher[PendingRequest[None]] = Batcher(
+            clock, Tasks("a test"), lambda _: 1, carry, 2
+        )
+        asked: list[PendingRequest[None]] = [PendingRequest() for _ in range(5000)]
         for one in asked:
             batches.add(one)
         while clock.getDelayedCalls():

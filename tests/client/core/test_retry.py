@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.core.retry import MAX_PAUSE_SECONDS, Patience
+from filegrid.client.core.retry import MAX_PAUSE_SECONDS, RetryBudget
 from filegrid.model import Identity, Role
 from tests.client.fake_head import GRID_ID, World
 
@@ -14,7 +14,7 @@ class PatienceTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.world = World()
         runtime = self.world.runtime(Identity(GRID_ID, Role.CLIENT, "client-1"))
-        self.patience = Patience(runtime, 10)
+        self.patience = RetryBudget(runtime, 10)
 
     def pause(self, at_least_seconds: float = 0.0) -> Deferred[bool]:
         return Deferred.fromCoroutine(self.patience.pause(at_least_seconds))

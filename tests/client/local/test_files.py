@@ -14,12 +14,18 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.client.local import source as local_source
 from filegrid.client.local.source import (
+    LoadedFile,
     LocalSource,
-    Whole,
     open_source,
     read_small,
 )
-from filegrid.client.local.target import Like, LocalTarget, SmallFile, open_target, write_small
+from filegrid.client.local.target import (
+    LocalTarget,
+    SmallFile,
+    TargetOptions,
+    open_target,
+    write_small,
+)
 from filegrid.client.write.policy import MAX_SMALL_FILE_BYTES
 from filegrid.errors import (
     AlreadyExists,
@@ -57,7 +63,7 @@ class Ticks(FolderCase):
             clock = SimpleNamespace(time_ns=lambda at=at_ns: at + 1, sleep=change_again)
             self.patch(local_source, "time", clock)
             found = read(self.file)
-            assert isinstance(found, Whole)
+            assert isinstance(found, LoadedFile)
             self.assertEqual(found.data, b"later")
 
 
@@ -120,7 +126,7 @@ class LocalSourceTests(FolderCase):
         """A small file comes at once, a large one in parts, a pipe as a stream, a folder not."""
         self.file.write_bytes(b"small")
         small = open_source(self.file)
-        assert isinstance(small, Whole)
+        assert isinstance(small, LoadedFile)
         self.assertEqual((small.data, small.info.st_ino), (b"small", self.file.stat().st_ino))
         self.file.write_bytes(bytes(MAX_SMALL_FILE_BYTES + 1))
         large = open_source(self.file)
@@ -134,11 +140,11 @@ class LocalSourceTests(FolderCase):
         with self.assertRaises(NotAFolder):
             open_source(self.file / "below")
         endless = open_source(Path("/proc/self/status"))  # which says that it is empty
-        assert not isinstance(endless, (Whole, LocalSource))
+        assert not isinstance(endless, (LoadedFile, LocalSource))
         self.assertIn(b"Name:", endless.read(100))
         endless.close()
         device = open_source(Path("/dev/null"))
-        assert not isinstance(device, (Whole, LocalSource))
+        assert not isinstance(device, (LoadedFile, LocalSource))
         device.close()
 
 
@@ -173,7 +179,7 @@ class LocalTargetTests(FolderCase):
         refused = PermissionError(errno.EPERM, os.strerror(errno.EPERM))
         opened = len([*Path("/proc/self/fd").iterdir()])
         with mock.patch.object(os, "fchmod", side_effect=refused):
-            like = Like(mode=0o600, is_exact=True)
+            like = TargetOptions(mode=0o600, is_exact=True)
             with self.assertRaises(NotPermitted):
                 LocalTarget(self.file, overwrite=False, token="12345678", like=like)
         self.assertEqual(len([*Path("/proc/self/fd").iterdir()]), opened)
@@ -220,7 +226,7 @@ class LocalTargetTests(FolderCase):
         real = self.folder / "real"
         real.write_bytes(b"old")
         self.file.symlink_to("real")
-        twin = Like(is_exact=True)
+        twin = TargetOptions(is_exact=True)
         with self.assertRaises(AlreadyExists):
             LocalTarget(self.file, overwrite=False, token="12345678", like=twin)
         target = LocalTarget(self.file, overwrite=True, token="12345678", like=twin)

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from filegrid.chunk.service import ChunkServer
 from filegrid.client.read.content import Content
 from filegrid.client.servers import range_batches
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.client.tools.fsck import inspect_file
 from filegrid.errors import (
     ContentCollected,
@@ -266,7 +266,7 @@ class Leaving(GridCase):
         data = content(16 * CHUNK)
         self.put("/f", data)
         reported: list[str] = []
-        self.patch(Context, "report", lambda _, server, error: reported.append(server))
+        self.patch(ClientContext, "report", lambda _, server, error: reported.append(server))
         reader = self.run_(self.client.open_read("/f")).chunk_reader(0)
         got = b""
         while pieces := self.run_(reader.batch()):
@@ -279,7 +279,7 @@ class Leaving(GridCase):
         self.put("/f", content(16 * CHUNK))
         client = self.new_client("client-2")
         reading = self.begin(self.run_(client.open_read("/f")).pread(0, 16 * CHUNK))
-        while not client.access.pool._lent:
+        while not client.access.pool._in_use:
             self.grid.advance(0.0005)
         self.run_(client.close())
         self.grid.advance(5)

@@ -11,15 +11,15 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.core.retry import Patience
+from filegrid.client.core.retry import RetryBudget
 from filegrid.client.read.hedging import (
     LATE_FACTOR,
-    MAX_SAVED,
+    MAX_HEDGE_BURST,
     MIN_LATE_SECONDS,
     UNKNOWN_LATE_SECONDS,
     Hedges,
 )
-from filegrid.client.read.source import Source
+from filegrid.client.read.source import ReplicaSource
 from filegrid.client.servers.latencies import Latencies
 from filegrid.errors import DeadlineExceeded, GridError, Unavailable
 from filegrid.runtime import Runtime
@@ -64,13 +64,15 @@ class Hedging(SynchronousTestCase):
             self.latencies.note(server, 0.01)
         self.first, self.second = StandIn("a"), StandIn("b")
 
-    def ask(self, others: Sequence[StandIn] | None = None) -> Deferred[tuple[Source, object]]:
+    def ask(
+        self, others: Sequence[StandIn] | None = None
+    ) -> Deferred[tuple[ReplicaSource, object]]:
         left = [self.second] if others is None else list(others)
 
-        def another(late: set[str]) -> Source | None:
-            return next((cast(Source, one) for one in left if one.server not in late), None)
+        def another(late: set[str]) -> ReplicaSource | None:
+            return next((cast(ReplicaSource, one) for one in left if one.server not in late), None)
 
-        first, patience = cast(Source, self.first), Patience(self.runtime, 30)
+        first, patience = cast(ReplicaSource, self.first), RetryBudget(self.runtime, 30)
         return Deferred.fromCoroutine(self.hedges.next(first, another, patience))
 
     def late(self, seconds: float = MIN_LATE_SECONDS) -> None:
@@ -90,9 +92,9 @@ class Hedging(SynchronousTestCase):
         self.late()
         self.second.give()
         self.assertEqual(self.successResultOf(asking), (self.second, BLOCKS))
-        self.assertEqual((self.hedges.owing(), self.first.dropped), ({"a"}, False))
+        self.assertEqual((self.hedges.late_servers(), self.first.dropped), ({"a"}, False))
         self.first.give()
-        self.assertEqual((self.hedges.owing(), self.first.dropped), (set(), True))
+        self.assertEqual((self.hedges.late_servers(), self.first.dropped), (set(), True))
 
     def test_first_wins(self) -> None:
         """The first may answer before the second after all."""
@@ -100,9 +102,9 @@ class Hedging(SynchronousTestCase):
         self.late()
         self.first.give()
         self.assertEqual(self.successResultOf(asking), (self.first, BLOCKS))
-        self.assertEqual(self.hedges.owing(), {"b"})
+        self.assertEqual(self.hedges.late_servers(), {"b"})
         self.second.fail()
-        self.assertEqual(self.hedges.owing(), set())
+        self.assertEqual(self.hedges.late_servers(), set())
 
     def test_one_fails(self) -> None:
         """The failure of one is not that of the other."""
@@ -151,7 +153,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual((self.second.asked, third.asked), (1, 1))
         third.give()
         self.assertEqual(self.successResultOf(asking), (third, BLOCKS))
-        self.assertEqual(self.hedges.owing(), {"a", "b"})
+        self.assertEqual(self.hedges.late_servers(), {"a", "b"})
 
     def test_no_time_left(self) -> None:
         """Nobody is waited for any longer than the caller waits."""
@@ -211,8 +213,8 @@ class Hedging(SynchronousTestCase):
             self.late()
             asked += self.second.asked
             self.first.give()
-        self.assertGreaterEqual(asked, MAX_SAVED + 8)
-        self.assertLessEqual(asked, MAX_SAVED + 11)
+        self.assertGreaterEqual(asked, MAX_HEDGE_BURST + 8)
+        self.assertLessEqual(asked, MAX_HEDGE_BURST + 11)
 
     def test_cancelled(self) -> None:
         """Who asks no more stops both."""
@@ -221,7 +223,7 @@ class Hedging(SynchronousTestCase):
         asking.cancel()
         self.failureResultOf(asking, CancelledError)
         self.assertTrue(self.first.dropped and self.second.dropped)
-        self.assertEqual((self.clock.getDelayedCalls(), self.hedges.owing()), ([], set()))
+        self.assertEqual((self.clock.getDelayedCalls(), self.hedges.late_servers()), ([], set()))
 
     def test_bug(self) -> None:
         """What is no error of the grid is told at once, and nobody is waited for behind it."""
@@ -253,7 +255,7 @@ class Stalls(GridCase):
         for machine in self.grid.chunk_servers:
             self.grid.network.weather(machine.name, "client-1").bytes_per_second = 100_000
         self.assertGreater(self.seconds_of("/f", data), 3)
-        self.assertEqual(self.client.access.hedges._saved, MAX_SAVED)
+        self.assertEqual(self.client.access.hedges._saved, MAX_HEDGE_BURST)
 
     def seconds_of(self, path: str, data: bytes) -> float:
         begun = self.grid.clock.seconds()

@@ -6,7 +6,7 @@ from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.rpc.lookups import BATCH_SIZE, Lookups
+from filegrid.client.rpc.lookups import BATCH_SIZE, LookupBatcher
 from filegrid.client.rpc.session import Session
 from filegrid.errors import GridError, NoSuchPath, Unavailable, to_fault
 from filegrid.model import Identity, Role
@@ -31,7 +31,7 @@ class Together(SynchronousTestCase):
         runtime = self.world.runtime(identity)
         self.session = Session(runtime, identity, [self.head.address], 5.0)
         self.session.start()
-        self.lookups = Lookups(self.session)
+        self.lookups = LookupBatcher(self.session)
         self.world.advance(0.1)
 
     def tearDown(self) -> None:

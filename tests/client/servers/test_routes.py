@@ -7,8 +7,8 @@ from itertools import combinations, pairwise, permutations
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.servers.backoff import AVOID_SECONDS, MAX_AVOID_SECONDS, Avoided
-from filegrid.client.servers.routes import REMEMBERED_SECONDS, Ways
+from filegrid.client.servers.backoff import AVOID_SECONDS, MAX_AVOID_SECONDS, ServerBackoff
+from filegrid.client.servers.routes import REMEMBERED_SECONDS, Routes
 from filegrid.protocol.wire.head_pb2 import Target
 
 TARGETS = [Target(server=name, address=f"{name}:1") for name in "abcd"]
@@ -17,7 +17,7 @@ TARGETS = [Target(server=name, address=f"{name}:1") for name in "abcd"]
 class Planning(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
-        self.ways = Ways(self.clock)
+        self.ways = Routes(self.clock)
 
     def planned(self) -> list[str]:
         return ["".join(one.server for one in part) for part in self.ways.plan(TARGETS)]
@@ -39,7 +39,7 @@ class Planning(SynchronousTestCase):
         """Whoever is apart: each target is reached once, by nobody who cannot reach it."""
         pairs = [*permutations("abcd", 2)]
         for apart in combinations(pairs, 3):
-            ways = Ways(self.clock)
+            ways = Routes(self.clock)
             for one, other in apart:
                 ways.learn(one, other)
             parts = [[one.server for one in part] for part in ways.plan(TARGETS)]
@@ -53,7 +53,7 @@ class Avoiding(SynchronousTestCase):
         """A server that fails us whenever we come back is asked ever more rarely; one that served
         us for a while is not."""
         clock = Clock()
-        avoided = Avoided(clock)
+        avoided = ServerBackoff(clock)
         waits = []
         for _ in range(8):
             avoided.add(["a"])

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.tools.disk_usage import weigh
+from filegrid.client.tools.disk_usage import walk_usage
 from filegrid.protocol.wire.head_pb2 import Listing, Total
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
 
@@ -24,7 +24,7 @@ class WeighTests(SynchronousTestCase):
         async def paths():
             client = Mock()
             client.access.session.call = call
-            return [one.entry.path async for one in weigh(client, "/a", depth)]
+            return [one.entry.path async for one in walk_usage(client, "/a", depth)]
 
         found = self.successResultOf(paths())
         self.assertEqual(found, ["/a" * (level + 1) for level in range(depth, 0, -1)])

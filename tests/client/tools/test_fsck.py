@@ -7,7 +7,7 @@ from filegrid.client.grid import GridClient
 from filegrid.client.read.manifest import Manifest
 from filegrid.client.stat import Stat
 from filegrid.client.tools import fsck as check
-from filegrid.client.tools.fsck import INSPECTED_TOGETHER, Checker, Finding, Trouble
+from filegrid.client.tools.fsck import INSPECT_BATCH_CHUNKS, ChunkProblem, Finding, Fsck
 from filegrid.errors import InvalidRequest
 from filegrid.model import Address
 from filegrid.protocol.wire import chunk_pb2
@@ -23,7 +23,7 @@ class Checks(GridCase):
 
     def check(self, path: str = "/", *, verify: bool = False) -> list[Finding]:
         findings: list[Finding] = []
-        checker = Checker(self.client, findings.append)
+        checker = Fsck(self.client, findings.append)
         self.run_(checker.verify(path) if verify else checker.ask(path))
         self.summary = checker.summary
         return findings
@@ -45,7 +45,9 @@ class Checks(GridCase):
         self.flip("/f", holder, index=1)
         self.assertEqual(self.check(), [])
         (finding,) = self.check(verify=True)
-        self.assertEqual((finding.trouble, finding.path, finding.index), (Trouble.CORRUPT, "/f", 1))
+        self.assertEqual(
+            (finding.trouble, finding.path, finding.index), (ChunkProblem.CORRUPT, "/f", 1)
+        )
         states = {one.server: one.document()["state"] for one in finding.replicas}
         self.assertEqual(states.pop(holder), "corrupt")
         self.assertEqual(set(states.values()), {"good"})
@@ -56,12 +58,12 @@ class Checks(GridCase):
     def test_many(self) -> None:
         """Small files are verified many at a time, and what is wrong with one is not its
         neighbours' trouble."""
-        names = [f"/d/{number:03}" for number in range(INSPECTED_TOGETHER + 20)]
+        names = [f"/d/{number:03}" for number in range(INSPECT_BATCH_CHUNKS + 20)]
         for name in names:
             self.put(name, name.encode())
         self.flip(names[7], self.holders(names[7])[0], offset=2)
         (finding,) = self.check("/d", verify=True)
-        self.assertEqual((finding.trouble, finding.path), (Trouble.CORRUPT, names[7]))
+        self.assertEqual((finding.trouble, finding.path), (ChunkProblem.CORRUPT, names[7]))
         self.assertEqual(self.summary.replicas, 3 * (len(names) + 1))
 
     def test_too_many(self) -> None:
@@ -84,7 +86,7 @@ class Checks(GridCase):
         self.grid.advance(8)
         for verify in (False, True):
             found = {finding.path: finding.trouble for finding in self.check("/d", verify=verify)}
-            self.assertEqual(found, {path: Trouble.UNDER_REPLICATED})
+            self.assertEqual(found, {path: ChunkProblem.UNDER_REPLICATED})
 
     def test_missing(self) -> None:
         """What no server has any more is missing; below other folders nothing is said of it."""
@@ -94,7 +96,7 @@ class Checks(GridCase):
         self.until_repaired()
         for verify in (False, True):
             (finding,) = self.check(verify=verify)
-            self.assertEqual((finding.trouble, finding.path), (Trouble.MISSING, "/alone"))
+            self.assertEqual((finding.trouble, finding.path), (ChunkProblem.MISSING, "/alone"))
         self.assertEqual(self.check("/d"), [])
 
     def test_out_of_reach(self) -> None:
@@ -102,7 +104,7 @@ class Checks(GridCase):
         self.put("/alone", content(10), replication=1)
         self.grid.network.isolate(self.holders("/alone")[0])
         found = self.check("/alone", verify=True)
-        self.assertEqual([finding.trouble for finding in found], [Trouble.UNKNOWN])
+        self.assertEqual([finding.trouble for finding in found], [ChunkProblem.UNKNOWN])
 
     def until_repaired(self) -> None:
         for _ in range(100):
@@ -127,7 +129,7 @@ class Written(GridCase):
             return await located(client, stat)
 
         self.patch(check, "stored_manifest", locate)
-        checker = Checker(self.client, lambda finding: None)
+        checker = Fsck(self.client, lambda finding: None)
         self.run_(checker.verify("/"), 60)
         self.assertEqual(checker.summary.files, 1)
         self.assertGreaterEqual(checker.summary.chunks, 3)

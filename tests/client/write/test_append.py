@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.write.append import MAX_REWRITTEN_BYTES, MIN_KEPT_BYTES, worth_keeping
+from filegrid.client.write.append import MAX_REWRITTEN_BYTES, MIN_KEPT_BYTES, bytes_to_keep
 from filegrid.hashing import file_digest
 from filegrid.model import BLOCK_BYTES, DEFAULT_CHUNK_BYTES
 from tests.grid.case import GridCase, content
@@ -23,7 +23,7 @@ class Policy(SynchronousTestCase):
         """Append so many bytes one after the other to one chunk; its parts, and bytes written."""
         starts, length, written = [0], begun, 0
         for added in lengths:
-            kept = worth_keeping(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
+            kept = bytes_to_keep(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
             starts = [start for start in starts if start < kept] + [kept]
             length += added
             written += length - kept
@@ -31,8 +31,8 @@ class Policy(SynchronousTestCase):
 
     def test_few_bytes(self) -> None:
         """A long chunk stays where it is, up to its last block."""
-        self.assertEqual(worth_keeping([0], 60 * MIB + 5, DEFAULT_CHUNK_BYTES), 60 * MIB)
-        self.assertEqual(worth_keeping([0], MIN_KEPT_BYTES - 1, DEFAULT_CHUNK_BYTES), 0)
+        self.assertEqual(bytes_to_keep([0], 60 * MIB + 5, DEFAULT_CHUNK_BYTES), 60 * MIB)
+        self.assertEqual(bytes_to_keep([0], MIN_KEPT_BYTES - 1, DEFAULT_CHUNK_BYTES), 0)
 
     def test_many_appends(self) -> None:
         """Ten thousand appends leave few parts, and write little more than they have to."""
@@ -45,7 +45,7 @@ class Policy(SynchronousTestCase):
         """Whatever is appended: whole blocks are kept, and no append writes much anew."""
         starts, length = [0], begun
         for added in lengths:
-            kept = worth_keeping(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
+            kept = bytes_to_keep(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
             self.assertEqual(kept % BLOCK_BYTES, 0)
             self.assertLessEqual(length - kept, MAX_REWRITTEN_BYTES + BLOCK_BYTES)
             starts = [start for start in starts if start < kept] + [kept]

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.write.batch_delivery import LATE_FACTOR, MIN_LATE_SECONDS, Delivery
+from filegrid.client.write.batch_delivery import LATE_FACTOR, MIN_LATE_SECONDS, BatchDelivery
 from filegrid.errors import DiskFailed, GridError, Unavailable
 from filegrid.model import ChunkId
 from tests.chunk.contract import chunk_id
@@ -22,7 +22,7 @@ class Deliveries(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.answers: dict[str, Answer] = {name: Deferred() for name in ("a", "b", "c")}
-        self.delivery = Delivery(self.clock, self.answers, 2)
+        self.delivery = BatchDelivery(self.clock, self.answers, 2)
 
     def test_all(self) -> None:
         """It is over once all have answered; what each answered is there."""
@@ -98,7 +98,7 @@ class Deliveries(SynchronousTestCase):
         self.failureResultOf(self.delivery.over, CancelledError)
         self.assertTrue(self.answers["b"].called and self.answers["c"].called)
         answers: dict[str, Answer] = {name: Deferred() for name in ("a", "b")}
-        delivery = Delivery(self.clock, answers, 1)
+        delivery = BatchDelivery(self.clock, answers, 1)
         answers["a"].errback(Failure(KeyError("a bug")))
         self.failureResultOf(delivery.over, KeyError)
         self.assertTrue(answers["b"].called)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from hashlib import md5
 
 from filegrid.client import GridClient
-from filegrid.client.write.concat import Joint
+from filegrid.client.write.concat import Concatenation
 from filegrid.gateway import upload_expiry
 from filegrid.gateway.s3 import complete_upload, long_requests
 from filegrid.gateway.s3.parts import even_chunk_bytes
@@ -77,7 +77,7 @@ class Uploads(S3Case):
         """An upload is completed without a look at each of its parts, up to 10,000."""
         upload = self.begin_upload("many")
         etags = [(number, self.send_part("many", upload, number, b"x" * PART)) for number in (1, 2)]
-        self.patch(Joint, "_look_at", None)
+        self.patch(Concatenation, "_look_at", None)
         self.assertEqual(self.complete("many", upload, etags).status, 200)
 
     def test_uneven(self) -> None:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import io
 from collections.abc import Sequence
 
-from filegrid.client.rpc.feature_gates import knows
+from filegrid.client.rpc.feature_gates import heads_support
 from filegrid.client.stat import Stat
-from filegrid.client.write.concat import Joint
+from filegrid.client.write.concat import Concatenation
 from filegrid.client.write.upload import StreamUpload
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import (
@@ -143,15 +143,15 @@ class Joined(CopyCase):
 
     def test_source_replaced(self) -> None:
         """Where a part is replaced while others are written anew, nothing is made of them."""
-        pour = Joint._pour
+        pour = Concatenation._pour
 
         async def replace_then_pour(
-            joint: Joint, stats: Sequence[Stat], writer: StreamUpload
+            joint: Concatenation, stats: Sequence[Stat], writer: StreamUpload
         ) -> None:
             await self.client.write_bytes("/part-0", b"", overwrite=True)
             await pour(joint, stats, writer)
 
-        self.patch(Joint, "_pour", replace_then_pour)
+        self.patch(Concatenation, "_pour", replace_then_pour)
         with self.assertRaises(VersionConflict):
             self.join(CHUNK, 10, CHUNK)
         with self.assertRaises(NoSuchPath):
@@ -248,7 +248,7 @@ class ForAKey(GridCase):
         self.assertLess(opened.log_level, Level.RIGHTS)
         self.grid.advance(2)
         session = self.client.acting_for("some-key").access.session
-        self.assertTrue(self.run_(knows(session, Level.RIGHTS)))
+        self.assertTrue(self.run_(heads_support(session, Level.RIGHTS)))
 
 
 class Metadata(CopyCase):

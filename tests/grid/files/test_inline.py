@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred
 from filegrid.client.read.content import Content
 from filegrid.client.rpc.session_state import OpenedSession
 from filegrid.client.stat import Stat
-from filegrid.client.tools.fsck import Checker, Finding, inspect_file
-from filegrid.client.tree import Report, download_folder, upload_folder
+from filegrid.client.tools.fsck import Finding, Fsck, inspect_file
+from filegrid.client.tree import TransferReport, download_folder, upload_folder
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -240,7 +240,7 @@ class Settles(InlineCase):
         stat = self.run_(self.client.stat("/a"))
         self.assertEqual(self.run_(inspect_file(self.client, stat), 10), [])
         findings: list[Finding] = []
-        checker = Checker(self.client, findings.append)
+        checker = Fsck(self.client, findings.append)
         self.run_(checker.verify("/"), 30)
         self.assertEqual((checker.summary.files, findings), (1, []))
 
@@ -297,7 +297,7 @@ class Around(InlineCase):
         folder.mkdir()
         for number in range(3):
             (folder / str(number)).write_bytes(b"six" * 2)
-        report = Report(expected=lambda _: None, moved=lambda _: None, failed=self.fail)
+        report = TransferReport(expected=lambda _: None, moved=lambda _: None, failed=self.fail)
         self.grid.advance(61)
         for place in ("/four/1", "/four/2", "/four/3", "/near"):
             work = upload_folder(
@@ -458,8 +458,10 @@ class Folders(InlineCase):
     def move(self, size: int) -> None:
         self.moved += size
 
-    def report(self) -> Report:
-        return Report(expected=lambda size: None, moved=self.move, failed=self.failed.append)
+    def report(self) -> TransferReport:
+        return TransferReport(
+            expected=lambda size: None, moved=self.move, failed=self.failed.append
+        )
 
     def upload(self) -> None:
         self.run_(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from typing import TypeVar
 
-from filegrid.client.tools.fsck import Checker, Finding
+from filegrid.client.tools.fsck import Finding, Fsck
 from filegrid.head.api import frame_limit
 from filegrid.head.healing import forecast
 from filegrid.model import MAX_PATH_BYTES, Role
@@ -68,7 +68,7 @@ class Cut(GridCase):
         self.grid.machine("chunk-3").kill()
         self.grid.advance(8)
         findings: list[Finding] = []
-        self.run_(Checker(operator, findings.append).ask("/"))
+        self.run_(Fsck(operator, findings.append).ask("/"))
         self.assertEqual(sorted(one.path for one in findings), files)
         for path in paths:
             self.run_(operator.remove(path, recursive=True))

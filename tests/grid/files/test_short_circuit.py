@@ -9,8 +9,8 @@ from unittest import mock
 from filegrid.chunk import transfers
 from filegrid.chunk.replicator import Replicator
 from filegrid.chunk.transfers import Transfers
-from filegrid.client.read.source import Source
-from filegrid.client.servers.context import Context
+from filegrid.client.read.source import ReplicaSource
+from filegrid.client.servers.context import ClientContext
 from filegrid.errors import NotPermitted, Unavailable
 from filegrid.model import BLOCK_BYTES, Role
 from filegrid.net.rpc.link import Link
@@ -90,7 +90,7 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.read("/f"), data)
         self.desk.cut = True
         complaints = mock.Mock()
-        with mock.patch.object(Context, "complain", complaints):
+        with mock.patch.object(ClientContext, "complain", complaints):
             self.assertEqual(self.read("/f"), data)
         complaints.assert_not_called()
         self.assertEqual(self.desk.borrowed, 1)
@@ -110,9 +110,9 @@ class ShortCircuit(ShortCircuitCase):
         access, placed = self.client.access, self.manifest("/f").chunks[0]
         other = next(one for one in placed.replicas if one.server != lender)
         reported: list[str] = []
-        self.patch(Context, "report", lambda _, server, error: reported.append(server))
+        self.patch(ClientContext, "report", lambda _, server, error: reported.append(server))
         local_chunk._file.pread = mock.Mock(side_effect=OSError("it is broken"))  # type: ignore[method-assign]
-        source = Source(access, other, local_chunk.chunk, 0, CHUNK)
+        source = ReplicaSource(access, other, local_chunk.chunk, 0, CHUNK)
         self.assertRaises(Unavailable, self.run_, source.next())
         self.assertEqual(reported, [lender])
 

@@ -9,8 +9,8 @@ from typing import Any
 from filegrid import __version__, levels
 from filegrid.cli.commands.heads import has_vote
 from filegrid.client.admin.status import status_document
-from filegrid.client.core.attributes import NOT_KEPT
-from filegrid.client.tree import Report, upload_folder
+from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED
+from filegrid.client.tree import TransferReport, upload_folder
 from filegrid.errors import UnsupportedVersion
 from filegrid.head import service
 from filegrid.head.log.upgrade import RollingUpgrade
@@ -148,7 +148,7 @@ class Upgrading(HeadsCase):
 
         def upload() -> dict[str, tuple[str, int | None]]:
             client = self.new_client(f"client-{len(told)}")
-            report = Report(
+            report = TransferReport(
                 expected=lambda _: None,
                 moved=lambda _: None,
                 failed=lambda error: self.fail(str(error)),
@@ -175,7 +175,7 @@ class Upgrading(HeadsCase):
                 "link": ("file", None),
             },
         )
-        self.assertEqual(told, [NOT_KEPT])
+        self.assertEqual(told, [ATTRIBUTES_NOT_STORED])
         self.upgrade(self.grid.heads[1])
         self.upgrade(self.grid.heads[2])
         told.clear()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from filegrid.client.tools.fsck import Checker, Finding, Trouble
+from filegrid.client.tools.fsck import ChunkProblem, Finding, Fsck
 from filegrid.config.settings import BalanceSettings
 from filegrid.head.servers import redundancy
 from filegrid.head.service import Head
@@ -41,14 +41,14 @@ class SpreadCase(GridCase):
     def replicas(self) -> int:
         return sum(len(self.stored_chunks(one)) for one in self.grid.chunk_servers)
 
-    def found(self) -> list[Trouble]:
+    def found(self) -> list[ChunkProblem]:
         findings: list[Finding] = []
-        self.run_(Checker(self.client, findings.append).ask("/"))
+        self.run_(Fsck(self.client, findings.append).ask("/"))
         return [one.trouble for one in findings]
 
-    def verified(self, path: str) -> list[Trouble]:
+    def verified(self, path: str) -> list[ChunkProblem]:
         findings: list[Finding] = []
-        self.run_(Checker(self.client, findings.append).verify(path))
+        self.run_(Fsck(self.client, findings.append).verify(path))
         return [one.trouble for one in findings]
 
 
@@ -63,9 +63,9 @@ class Spreading(SpreadCase):
         self.assertEqual((status.condition, status.chunks.in_one_rack), ("yellow", FILES))
         self.assertEqual(status.chunks.healthy, FILES)
         self.assertIn(f"{FILES} chunks have all their replicas in one rack", status.because[0])
-        self.assertEqual(self.found(), [Trouble.IN_ONE_RACK] * FILES)
-        self.assertEqual(self.verified("/"), [Trouble.IN_ONE_RACK] * FILES)
-        self.assertEqual(self.verified("/f1"), [Trouble.IN_ONE_RACK])
+        self.assertEqual(self.found(), [ChunkProblem.IN_ONE_RACK] * FILES)
+        self.assertEqual(self.verified("/"), [ChunkProblem.IN_ONE_RACK] * FILES)
+        self.assertEqual(self.verified("/f1"), [ChunkProblem.IN_ONE_RACK])
         self.grid.advance(30)
         for number in range(FILES):
             self.assertEqual(len(self.racks_of(f"/f{number}")), 2)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from filegrid.client.admin import backup
 from filegrid.client.admin.backup import BackedUp
-from filegrid.client.servers.context import Context
+from filegrid.client.servers.context import ClientContext
 from filegrid.errors import NoSpace, NoSuchPath, NotPermitted, VersionConflict
 from filegrid.head.log import corruption
 from filegrid.head.recovery import backups
@@ -97,7 +97,7 @@ class BackingUp(HeadsCase):
         pieces = backup._pieces
         tries: list[int] = []
 
-        async def lost_once(access: Context, number: int) -> AsyncIterator[bytes]:
+        async def lost_once(access: ClientContext, number: int) -> AsyncIterator[bytes]:
             async for data in pieces(access, number):
                 yield data
             if not tries:

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from filegrid.chunk.store import Store
 from filegrid.client.grid import GridClient
-from filegrid.client.tools.fsck import Checker, Finding
+from filegrid.client.tools.fsck import Finding, Fsck
 from filegrid.config.settings import BackupSettings
 from filegrid.deploy.surviving_state import newest_backup
 from filegrid.errors import Unavailable
@@ -133,7 +133,7 @@ class Keeping(HeadsCase):
         holder.kill()
         self.grid.advance(6)
         found: list[Finding] = []
-        self.run_(Checker(self.client, found.append).ask("/"))
+        self.run_(Fsck(self.client, found.append).ask("/"))
         self.assertLessEqual({one.path for one in found}, {STORED_AS})
         self.until_healthy()
         others = [one for one in self.grid.chunk_servers if one is not holder]

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from filegrid.client.grid import GridClient
-from filegrid.client.tree import Report, upload_folder
+from filegrid.client.tree import TransferReport, upload_folder
 from filegrid.client.write.writer import FileWriter
 from filegrid.errors import ContentCollected, GridError, InvalidRequest, NotPermitted
 from filegrid.head.api import permissions
@@ -119,7 +119,7 @@ class Reading(RightsCase):
         """Who may only add sends a folder twice, with more in it the second time."""
         self.run_(self.operator.grant("cid", "add", "/home/bob/deep"))
         source, failed = Path(self.mktemp()), list[GridError]()
-        report = Report(
+        report = TransferReport(
             expected=lambda _: None,
             moved=lambda _: None,
             failed=failed.append,

@@ -246,7 +246,7 @@ class GoingOn(TicketsCase):
 
         self.patch(fsck, "inspect", late)
         found: list[fsck.Finding] = []
-        checker = fsck.Checker(self.client, found.append)
+        checker = fsck.Fsck(self.client, found.append)
         self.run_(checker.verify("/"))
         self.assertEqual((found, checker.summary.chunks), ([], 8))
 
@@ -258,7 +258,7 @@ class GoingOn(TicketsCase):
         self.run_(self.operator.revoke_grant("*", "/"))
         other = self.new_client("client-2")
         found: list[fsck.Finding] = []
-        checker = fsck.Checker(other, found.append)
+        checker = fsck.Fsck(other, found.append)
         self.run_(checker.verify("/d"))
         self.assertEqual((found, checker.summary.files), ([], 1))
         self.run_(other.close())

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.chunk.transfers import Transfers
-from filegrid.client.rpc.heads import Heads
+from filegrid.client.rpc.heads import HeadLinks
 from filegrid.head.api.routing import LEADER_HANDLERS
 from filegrid.head.cluster.standby import Standby
 from filegrid.head.cluster.verdicts import HealthVerdicts
@@ -53,7 +53,7 @@ class Answers(SynchronousTestCase):
 
     def test_all(self) -> None:
         """Every request of the protocol is answered by some node."""
-        parts = (*HEAD, *CHUNK_SERVER, HealthNode, Heads)
+        parts = (*HEAD, *CHUNK_SERVER, HealthNode, HeadLinks)
         answered = {name for part in parts for name in answered_by(part)}
         fields = frame_pb2.Call.DESCRIPTOR.oneofs_by_name["request"].fields
         self.assertEqual(answered, {field.name for field in fields})
