@@ -18,7 +18,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from filegrid.head.healing.replication_plan import Work, plan
+from filegrid.head.healing.replication_plan import RepairBudget, plan
 from filegrid.head.servers.liveness import Liveness, State
 from filegrid.head.servers.locations import Locations
 from filegrid.head.servers.placement import Candidate
@@ -133,7 +133,7 @@ def plan_all(
     begun = time.process_time()
     turns, copies = 0, 0
     while redundancy.deficits:
-        work = {name: Work(read_bytes=1e12, write_bytes=1e12) for name in live}
+        work = {name: RepairBudget(read_bytes=1e12, write_bytes=1e12) for name in live}
         found = plan(
             redundancy.deficits.by_urgency(),
             candidates,

@@ -1,4 +1,4 @@
-"""The ballot of a member, and what must wait until it is on stable storage."""
+"""A member's ballot, and the effects that must wait until it is durable."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ from filegrid.election.quorum import Member
 
 
 class Ballots:
-    """Epochs only rise, and there is one vote in each.
+    """Enforces that epochs only increase and that a member votes at most once in each.
 
-    :param lease_seconds: that are granted from now on; `stored` promises as many at least.
+    An epoch or vote is never announced before it is stored, and only one is stored at a time. A
+    member whose disk hangs therefore drops out of elections.
 
-    Of an epoch or a vote nothing is said before it is stored, and while one is being stored no
-    other is taken up: a member whose disk hangs takes no part.
+    :param lease_seconds: the length of the leases granted from now on. `stored` records at least
+        this length.
     """
 
     def __init__(self, stored: Ballot, lease_seconds: float) -> None:
@@ -26,7 +27,7 @@ class Ballots:
 
     @property
     def epoch(self) -> int:
-        """The highest that was taken part in."""
+        """The highest epoch in which this member has taken part."""
         return self._ballot.epoch
 
     @property
@@ -34,20 +35,20 @@ class Ballots:
         return self._storing
 
     def is_for(self, candidate: Member, epoch: int) -> bool:
-        """Whether this very vote is on stable storage."""
+        """Return whether a vote for `candidate` in `epoch` is on stable storage."""
         return not self._storing and self._ballot == Ballot(epoch, candidate)
 
     def store(self, ballot: Ballot, then: Sequence[Effect]) -> Store:
-        """Take up a later epoch; what is `then` to be done is held until it is stored."""
+        """Move to a later epoch, and hold back the effects in `then` until the ballot is stored."""
         assert not self._storing and ballot.epoch > self.epoch, (ballot, self._ballot)
-        # Whoever votes is bound by nothing any more that was promised before.
+        # A member votes only after all its earlier lease grants have ended.
         before = 0.0 if ballot.candidate is not None else self._ballot.lease_seconds
         ballot = ballot.promising(max(self._lease_seconds, before))
         self._ballot, self._held, self._storing = ballot, then, True
         return Store(ballot)
 
     def stored(self, ballot: Ballot) -> Sequence[Effect]:
-        """It is; returns what was held."""
+        """Record that the ballot is durable, and return the effects that were held back."""
         assert self._storing and ballot == self._ballot, (ballot, self._ballot)
         held, self._held, self._storing = self._held, (), False
         return held

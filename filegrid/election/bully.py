@@ -1,12 +1,13 @@
-"""The Bully, made safe: one member's part in an election, as a state machine.
+"""One member's election state machine: the Bully algorithm, made safe with quorums and leases.
 
-Of the members that reach each other the highest in :class:`~filegrid.election.messages.Rank` ought
-to lead; it does so only with the votes of a majority of all voters for a new epoch, and serves only
-while a majority grants it a lease. The first is the Bully's (Garcia-Molina 1982), for progress; the
-second, for safety, is as in Raft (Ongaro 2014). ``docs/election.md`` argues why this holds.
+Among the members that can reach each other, the one with the highest
+:class:`~filegrid.election.messages.Rank` should lead. It leads only after a majority of all voters
+has elected it for a new epoch, and serves only while a majority grants it a lease. The ranking
+comes from the Bully algorithm (Garcia-Molina 1982) and ensures progress. The voting follows Raft
+(Ongaro 2014) and ensures safety. ``docs/election.md`` gives the argument.
 
-Nothing here reads a clock, sends or stores: events go in with the time of this member's own clock,
-effects come out. The table says which method answers which input in which state.
+This module does no I/O and reads no clock: events go in with the member's local time, and effects
+come out. The transition table maps each state and input to a method.
 """
 
 from __future__ import annotations
@@ -28,7 +29,7 @@ from filegrid.election.events import (
     Transfer,
     Unreachable,
 )
-from filegrid.election.lease import Hold, Timing
+from filegrid.election.lease import LeaderLease, Timing
 from filegrid.election.messages import (
     Answer,
     Ballot,
@@ -52,18 +53,20 @@ from filegrid.election.table import CANDIDATE, DEFERRING, FOLLOWING, LEADING, PA
 from filegrid.election.voter import Term, Voter
 
 SILENT_LEASES = 5
-"""After which a member counts as down, however well its connection looks."""
+"""The number of lease periods without a grant after which a member counts as down, even if it is
+connected.
+"""
 
 
 class Bully(Voter):
-    """One member, from its start to its end.
+    """The election state of one member for the life of its process.
 
-    :param me: this member, in the incarnation of its data folder.
-    :param priority: the higher is preferred, among members with equal logs.
-    :param membership: as of the newest configuration in its log.
-    :param ballot: what was stored last; of epoch 0 in a new data folder.
-    :param log: the end of its log; in a cluster without a log, always the same.
-    :param now: of a clock that never goes back and counts while the machine sleeps.
+    :param me: this member, with the incarnation of its data folder.
+    :param priority: breaks ties between members with equal logs; higher wins.
+    :param membership: the newest configuration in its log.
+    :param ballot: the last stored ballot, which has epoch 0 in a new data folder.
+    :param log: the end of its log, which is constant in a cluster without a log.
+    :param now: the time on a monotonic clock that keeps running during suspend.
     """
 
     def __init__(
@@ -88,33 +91,33 @@ class Bully(Voter):
             random=random,
             now=now,
         )
-        self._heard_epoch = 0  # of a member that could not follow
+        self._heard_epoch = 0  # the highest epoch in any Stale reply
         self._round = Round(me, 0, now)
-        self._hold = Hold(timing, now)
+        self._hold = LeaderLease(timing, now)
 
-    # What the outside asks
+    # Queries
 
     def may_serve(self, now: float) -> bool:
-        """Whether this member leads and holds the lease: nobody else does then (R5).
+        """Return whether this member is the leader and holds the lease, which is exclusive (R5).
 
-        Ask with a fresh `now` after the state was read, and answer only if this is still true.
+        Call this with a fresh `now` after reading the state, and respond only if it returns true.
         """
         return now < self.serves_until
 
     def is_silent(self, member: Member, now: float) -> bool:
-        """Whether that one has granted this leader nothing for long, as when it hangs."""
+        """Return whether `member` has not granted this leader a lease for a long time."""
         return self._hold.silent_seconds(member, now) > SILENT_LEASES * self._timing.lease_seconds
 
     @property
     def serves_until(self) -> float:
-        """Up to when it may serve, unless an event changes that; before all time: it may not."""
+        """The time at which this member's lease ends, or minus infinity if it is not the leader."""
         if self.state is not LEADING:
             return -math.inf
         return self._hold.until(self.me, self._membership)
 
     @property
     def wake_at(self) -> float:
-        """When :class:`Tick` is due next; infinity where only another event can change anything."""
+        """The time at which the next :class:`Tick` is due, or infinity if none is needed."""
         if self.state is LEADING:
             return min(self._hold.renew_at, self._lapses_at())
         if self.state is PASSIVE or self._ballots.storing:
@@ -124,7 +127,7 @@ class Bully(Voter):
     def handle(self, event: Event, now: float) -> tuple[Effect, ...]:
         self._now = now
         if self.state is LEADING and now >= self._lapses_at():
-            self._dispatch(Tick())  # one that was paused learns first that its time is over
+            self._dispatch(Tick())  # a leader that was paused must first step down
         return super().handle(event, now)
 
     # Standing for election
@@ -140,7 +143,7 @@ class Bully(Voter):
             self._stand()
 
     def _stand(self, *, insists: bool = False) -> None:
-        """Ask first, raising nobody's epoch; one that is cut off gets no further (R6)."""
+        """Start a pre-vote. It raises no epoch, so a partitioned member disrupts nothing (R6)."""
         self._become(STANDING)
         self.leader = None
         epoch = max(self.epoch, self._heard_epoch, self.log.epoch) + 1
@@ -149,7 +152,9 @@ class Bully(Voter):
         self._out += self._to_voters(Election(epoch, self.log, self._priority))
 
     def _consider(self, message: Election) -> None:
-        """Tell one below to wait, and whoever would get the vote that it would."""
+        """Reply to a pre-vote: ask a lower-ranked sender to wait, and say if it would get our
+        vote.
+        """
         if message.epoch <= self.epoch:
             self._send(self._sender, Stale(self.epoch))
         is_below = Rank(message.log, message.priority, self._sender.name) < self._rank()
@@ -168,7 +173,9 @@ class Bully(Voter):
             self._stand()
 
     def _defer(self, message: Answer) -> None:
-        """Wait once, then stand all the same: one that is not heard must block nobody (R6)."""
+        """Defer to a higher-ranked member, but only once, so that it cannot block elections
+        (R6).
+        """
         if message.epoch != self._round.epoch or self._sender not in self._membership.voters:
             return
         if not self._round.insists:
@@ -188,7 +195,7 @@ class Bully(Voter):
             self._run_if_complete()
 
     def _miss(self, event: Unreachable) -> None:
-        """A dead leader's link broke when it died: a failover does not wait for its reply."""
+        """Stop waiting for an unreachable member, so that a dead leader does not delay failover."""
         self._round.missed(event.member)
         self._run_if_complete()
 
@@ -206,7 +213,8 @@ class Bully(Voter):
         if self._round.is_carried(self._membership):
             self._become(CANDIDATE)
             epoch = self._round.epoch
-            self._round = Round(self.me, epoch, math.inf)  # it begins once one's own vote is stored
+            # the timer starts once our vote is stored
+            self._round = Round(self.me, epoch, math.inf)
             requests = self._to_voters(VoteRequest(epoch, self.log))
             self._out.append(self._ballots.store(Ballot(epoch, self.me), requests))
 
@@ -215,7 +223,7 @@ class Bully(Voter):
             self._retreat()
 
     def _retreat(self) -> None:
-        """For a while left to chance, so that two who split the votes do not do so again."""
+        """Back off for a random time, so that a split vote is unlikely to repeat."""
         self._become(FOLLOWING)
         self._rest(self._timing.reply_seconds * self._random.uniform(0.5, 2))
 
@@ -235,7 +243,7 @@ class Bully(Voter):
             self._become(LEADING)
             self.leader = self.me
             self._term = Term(self.epoch, self.me, self._priority)
-            self._hold = Hold(self._timing, self._now)
+            self._hold = LeaderLease(self._timing, self._now)
             self._out.append(Lead(self.epoch))
             self._renew(Coordinator)
 
@@ -255,19 +263,19 @@ class Bully(Voter):
 
     def _lead_on(self, _: Tick) -> None:
         if self._now >= self._lapses_at():
-            self._step_down("no majority renewed the lease")
+            self._step_down("a majority did not renew its lease")
         elif self._now >= self._hold.renew_at:
             self._renew(Renewal)
 
     def _overtaken(self, message: Stale) -> None:
-        """A leader that a member can follow no more stands again, above that member's epoch."""
+        """Note a member's later epoch. A leader steps down, and stands again above that epoch."""
         if self._sender in self._membership.besides(self.me):
             self._heard_epoch = max(self._heard_epoch, message.epoch)
             if self.state is LEADING and message.epoch > self.epoch:
-                self._step_down("a member is in a later epoch")
+                self._step_down("another member has reached a later epoch")
 
     def _release(self, reason: str, target: Member | None = None) -> None:
-        """Step down so that others need not wait for the lease to run out (R6)."""
+        """Step down and release the lease, so that others need not wait for it to expire (R6)."""
         self._step_down(reason)
         for member in self._membership.besides(self.me):
             self._send(member, Release(self.epoch, target))
@@ -278,30 +286,30 @@ class Bully(Voter):
             self._out.append(Transfer(self._sender))
 
     def _hand_over(self, event: HandOver) -> None:
-        self._release("handed over", event.target)
+        self._release("it transferred leadership", event.target)
         self._rest(self._timing.patience_seconds)
 
-    # Under another leader
+    # Following another leader
 
     def _suspect(self, event: Suspect) -> None:
-        """Grant that leader nothing for a while; a stale verdict is nothing (R6)."""
+        """Refuse lease grants to an unfit leader for a while. Ignore a stale verdict (R6)."""
         if event.epoch < self.epoch:
             return
         self._suspected = (event.leader, event.epoch)
         self._suspects_until = self._now + self._timing.rest_seconds
         if self.state is LEADING and self._suspected == (self.me, self.epoch):
-            self._release("a majority of the health nodes finds it unfit")
+            self._release("a majority of the health nodes declared it unfit")
             self._rest(self._timing.rest_seconds)
 
     def _released(self, message: Release) -> None:
-        """The lease is over before its time: its target stands, the others leave it the way."""
+        """Handle an early lease release: its target stands at once, and the others hold back."""
         if message.epoch != self.epoch or self._ballots.storing:
             return
         self._abstention.released(self._sender, message.epoch)
         if self.state is FOLLOWING and self.leader == self._sender:
             self.leader = None
             if message.target == self.me:
-                # It may have left the way to that leader a moment ago: now the way is its own.
+                # Cancel any backoff from having just yielded to that leader.
                 self._rests_until = self._now
                 if self._now >= self._stands_at():
                     self._stand(insists=True)
@@ -317,9 +325,9 @@ class Bully(Voter):
         has_vote = self.me in event.membership.voters
         if has_vote and self.state is PASSIVE:
             self._become(FOLLOWING)
-            self.leader = None  # as a voter it follows only once that epoch is stored
-            self._rest(self._timing.lease_seconds)  # its leader is about to be heard
+            self.leader = None  # a voter follows only after storing the leader's epoch
+            self._rest(self._timing.lease_seconds)  # its leader will be in contact shortly
         elif not has_vote and self.state is not PASSIVE:
             if self.state is LEADING:
-                self._release("it has no vote any more")
+                self._release("it is no longer a voter")
             self._become(PASSIVE)

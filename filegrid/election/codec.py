@@ -1,4 +1,4 @@
-"""Messages and ballots as protobuf has them (``election.proto``)."""
+"""Convert election messages and ballots to and from protobuf (``election.proto``)."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _CLASSES: dict[str, Any] = {field: kind for kind, field in _FIELDS.items()}
 def to_wire(message: Message) -> wire.ElectionMessage:
     out = wire.ElectionMessage()
     field = getattr(out, _FIELDS[type(message)])
-    field.SetInParent()  # a message of nothing but zeros is still that message
+    field.SetInParent()  # select the oneof field even if all values are zero
     for name in message.__slots__:
         value = getattr(message, name)
         if isinstance(value, LogPosition):
@@ -56,12 +56,12 @@ def to_wire(message: Message) -> wire.ElectionMessage:
 
 
 def from_wire(data: wire.ElectionMessage) -> Message:
-    """:raises UnsupportedVersion: for a message that only a later release knows (R24)."""
+    """Decode a message, or raise UnsupportedVersion if it is from a newer release (R24)."""
     kind = data.WhichOneof("kind")
     if kind is None:
         raise UnsupportedVersion(
-            "an election message of a newer release",
-            advice="run the same release on all nodes that elect",
+            "received an election message that only a newer release understands",
+            advice="run the same release on all heads and health nodes",
         )
     field = getattr(data, kind)
     values: dict[str, object] = {}

@@ -1,4 +1,4 @@
-"""The table of transitions, drawn for ``docs/election.md``."""
+"""Render the election's transition table for ``docs/election.md``."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ END = "<!-- end of what was drawn -->"
 
 
 def mermaid() -> str:
-    """The states and what leads from one to another, as a Mermaid state diagram."""
+    """Return the states and transitions as a Mermaid state diagram."""
     arrows: dict[tuple[State, State], list[str]] = {}
     for (state, kind), row in TABLE.items():
         for target in row.leads_to:
             arrows.setdefault((state, target), []).append(kind.__name__)
     lines = ["stateDiagram-v2"]
     lines += [f"    {state.name}: {state.name} - {state.value}" for state in State]
-    lines += ["    [*] --> FOLLOWING: a voter starts", "    [*] --> PASSIVE: anybody else starts"]
+    lines += ["    [*] --> FOLLOWING: a voter starts", "    [*] --> PASSIVE: a non-voter starts"]
     lines += [
         f"    {source.name} --> {target.name}: {', '.join(kinds)}"
         for (source, target), kinds in arrows.items()
@@ -25,7 +25,7 @@ def mermaid() -> str:
 
 
 def matrix() -> str:
-    """What is done with each input in each state, as a Markdown table; a dot is nothing."""
+    """Return the action for each input and state as a Markdown table. A dot means no action."""
     lines = [
         "| input | " + " | ".join(state.name for state in State) + " |",
         "|---" * (len(State) + 1) + "|",
@@ -37,7 +37,7 @@ def matrix() -> str:
 
 
 def section() -> str:
-    """All that was drawn, between its markers."""
+    """Return the generated section of the document, including its markers."""
     return f"{BEGIN}\n\n```mermaid\n{mermaid()}\n```\n\n{matrix()}\n\n{END}"
 
 

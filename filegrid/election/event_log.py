@@ -1,4 +1,4 @@
-"""What came to pass among the nodes that lead: elections and verdicts."""
+"""A bounded, deduplicated log of elections and health verdicts."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from filegrid.protocol.wire.health_pb2 import Event
 
 
-class Chronicle:
-    """The last events, the oldest first, each once whoever noted it.
+class ElectionEventLog:
+    """The most recent events, oldest first. An event that several nodes report appears once.
 
-    :param most: how many are kept.
+    :param most: the number of events to keep.
     """
 
     def __init__(self, events: Iterable[Event] = (), *, most: int) -> None:
@@ -22,7 +22,7 @@ class Chronicle:
             self.add(event)
 
     def add(self, event: Event) -> bool:
-        """Whether it is new."""
+        """Add an event unless it is a duplicate, and return whether it was added."""
         if _key(event) in self._keys:
             return False
         self.events.append(event)
@@ -36,6 +36,6 @@ class Chronicle:
 
 
 def _key(event: Event) -> tuple[int, ...]:
-    """There is one leader to an epoch; a verdict has the time that its coordinator gave it."""
+    """Return an event's identity: its kind and epoch, plus the timestamp for a verdict."""
     is_verdict = event.kind == Event.KIND_VERDICT
     return (event.kind, event.epoch, event.at_ms if is_verdict else 0)

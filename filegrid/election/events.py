@@ -1,4 +1,4 @@
-"""What goes into the state machine of an election, and what comes out of it."""
+"""The input events and output effects of the election state machine."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from typing import TypeAlias
 from filegrid.election.messages import Ballot, Message
 from filegrid.election.quorum import Member, Membership
 
-# In
+# Events
 
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """A message came; the link has proved who sent it."""
+    """A message has arrived from a sender that its link has authenticated."""
 
     sender: Member
     message: Message
@@ -21,21 +21,21 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time has passed; due at :attr:`filegrid.election.bully.Bully.wake_at`, harmless before."""
+    """Time has passed. Due at :attr:`filegrid.election.bully.Bully.wake_at`; harmless if early."""
 
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """What :class:`Store` asked for is on stable storage."""
+    """The ballot from a :class:`Store` effect has reached stable storage."""
 
     ballot: Ballot
 
 
 @dataclass(frozen=True, slots=True)
 class Suspect:
-    """A majority of the health nodes finds this leader, in this epoch, unfit to lead.
+    """A majority of the health nodes has declared this leader unfit in this epoch.
 
-    Whoever feeds it has checked that it was a majority.
+    The caller must have verified the majority.
     """
 
     leader: Member
@@ -44,41 +44,43 @@ class Suspect:
 
 @dataclass(frozen=True, slots=True)
 class Configure:
-    """The configuration in the newest entry of one's log, committed or not, is now this (R7)."""
+    """The newest configuration in this member's log, committed or not, has changed (R7)."""
 
     membership: Membership
 
 
 @dataclass(frozen=True, slots=True)
 class HandOver:
-    """Stop leading, for the good of `target`, which has all of the log; None: for anybody's."""
+    """Give up leadership in favour of `target`, which has the whole log, or of any member if
+    None.
+    """
 
     target: Member | None = None
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """This member has caught up with its leader: if it is preferred to it, it asks to lead."""
+    """This member has caught up, and should request leadership if it has a higher priority."""
 
 
 @dataclass(frozen=True, slots=True)
 class Unreachable:
-    """There was no link on which to send this member what it was asked: no reply will come."""
+    """A request could not be sent to this member for lack of a link, so no reply will come."""
 
     member: Member
 
 
 Input: TypeAlias = Message | Tick | Stored | Suspect | Configure | HandOver | Claim | Unreachable
-"""What the table of transitions is keyed by."""
+"""The inputs by which the transition table is keyed."""
 
 Event: TypeAlias = Received | Tick | Stored | Suspect | Configure | HandOver | Claim | Unreachable
 
-# Out, to be carried out in this order, each begun before the next
+# Effects, which must be started in the order in which they are returned
 
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send it, or lose it; a member that is not connected in this incarnation is not reached."""
+    """Send a message, best effort. Drop it if that incarnation of the member is not connected."""
 
     to: Member
     message: Message
@@ -86,9 +88,10 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """Put it on stable storage in place of the one before, then feed :class:`Stored`.
+    """Durably replace the stored ballot, then deliver :class:`Stored`.
 
-    What depends on it comes out only then. If it cannot be stored the process must end (R16).
+    Effects that depend on the ballot follow only then. If the write fails, the process must exit
+    (R16).
     """
 
     ballot: Ballot
@@ -96,9 +99,11 @@ class Store:
 
 @dataclass(frozen=True, slots=True)
 class Lead:
-    """This member leads `epoch`. It must commit a barrier entry of this epoch before it serves a
-    read, gives an order or changes the configuration (R4), and it may answer only while
-    :meth:`filegrid.election.bully.Bully.may_serve` says so.
+    """This member has become the leader of `epoch`.
+
+    It must commit a barrier entry in this epoch before it serves a read, gives an order or changes
+    the configuration (R4). It may respond only while
+    :meth:`filegrid.election.bully.Bully.may_serve` returns true.
     """
 
     epoch: int
@@ -106,7 +111,9 @@ class Lead:
 
 @dataclass(frozen=True, slots=True)
 class StepDown:
-    """This member leads `epoch` no more: nothing that was begun in it is answered as done."""
+    """This member no longer leads `epoch`, and must not acknowledge work still in flight from
+    it.
+    """
 
     epoch: int
     reason: str
@@ -114,7 +121,7 @@ class StepDown:
 
 @dataclass(frozen=True, slots=True)
 class Follow:
-    """Another one leads, and its log is followed now."""
+    """Another member is the leader, and this member now follows its log."""
 
     leader: Member
     epoch: int
@@ -122,8 +129,10 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A preferred member asks to lead. Stop taking changes, see that `target` has all of the log,
-    then feed :class:`HandOver`; or leave it, if that takes longer than users should wait.
+    """A higher-priority member has requested leadership.
+
+    Pause changes, replicate the whole log to `target`, then deliver :class:`HandOver`. Abandon the
+    transfer if it would block clients for too long.
     """
 
     target: Member

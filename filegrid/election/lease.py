@@ -1,13 +1,13 @@
-"""The lease of a leader, as it counts it itself and as those count it who grant it (R5).
+"""The leader lease, as timed by the leader and by the members that grant it (R5).
 
-All of it rests on one bound: of the same stretch of time no member's clock shows more than
-`clock_rate_bound` times what another member's shows. Clocks need not agree on what time it is.
-They must go on while the machine sleeps (CLOCK_BOOTTIME), and may be read late.
+Safety rests on one assumption: over any interval, no member's clock advances more than
+`clock_rate_bound` times as much as another's. Clocks need not agree on the time. They must keep
+running during suspend (CLOCK_BOOTTIME), and may be read late.
 
-A leader counts `lease_seconds` from before it sent a renewal; a grantor abstains for
-`lease_seconds * clock_rate_bound` from when it received that renewal. By the bound the leader's
-count has ended whenever the grantor's has. Where the two are set differently the shorter counts.
-Source: Gray and Cheriton, "Leases", SOSP 1989.
+A leader counts `lease_seconds` from just before it sends a renewal. A grantor abstains from voting
+for `lease_seconds * clock_rate_bound` from when it receives that renewal. By the bound, the
+leader's lease always ends first. If the two have different settings, the shorter applies. See Gray
+and Cheriton, "Leases", SOSP 1989.
 """
 
 from __future__ import annotations
@@ -18,22 +18,25 @@ from dataclasses import dataclass, replace
 from filegrid.election.quorum import Member, Membership
 
 CLOCK_RATE_BOUND = 1.1
-"""A hundred times what quartz drifts and ten times what time daemons slew."""
+"""The assumed bound on clock rate ratios: 100 times quartz drift, and 10 times time daemon slew."""
 
 
 RENEWALS = 4
-"""Within one lease."""
+"""The number of renewals per lease period."""
 
 MIN_REPLY_SECONDS = 0.2
-"""However short the lease is: a vote is synced first, and a disk that is busy takes so long."""
+"""The minimum reply timeout. A vote must be synced first, which can take this long on a busy
+disk.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Timing:
-    """All durations of an election, derived from two numbers; in seconds of one's own clock.
+    """The election's timeouts in seconds of the local clock, all derived from two parameters.
 
-    :param lease_seconds: how long a leader serves after it sent a renewal that a majority granted.
-    :param clock_rate_bound: see above; at least 1.
+    :param lease_seconds: how long a leader may serve after sending a renewal that a majority
+        granted.
+    :param clock_rate_bound: the largest ratio between two members' clock rates; at least 1.
     """
 
     lease_seconds: float
@@ -41,59 +44,61 @@ class Timing:
 
     @property
     def grant_seconds(self) -> float:
-        """How long a grantor abstains from votes, and everybody after a start."""
+        """How long a member abstains from voting after it grants a lease, and after it starts."""
         return self.lease_seconds * self.clock_rate_bound
 
     @property
     def renew_seconds(self) -> float:
-        """Between two renewals: three may be lost."""
+        """The interval between renewals, which allows three in a row to be lost."""
         return self.lease_seconds / RENEWALS
 
     @property
     def reply_seconds(self) -> float:
-        """For a request, what is stored for it, and its reply, when all is well."""
+        """The normal time allowed for a request, its disk write and its reply."""
         return max(self.lease_seconds / 8, MIN_REPLY_SECONDS)
 
     @property
     def settle_seconds(self) -> float:
-        """How much later than one's own the grants of others usually end.
+        """How much later than this member's grant the others' grants usually end.
 
-        Renewals go to all at once. Who stands in the very moment in which its own grant ends finds
-        the others still bound by theirs, and has to ask again.
+        Renewals go to all members at once. A member that stood the moment its own grant ended would
+        find the others still bound by theirs, and would have to retry.
         """
         return self.lease_seconds / 40
 
     @property
     def spread_seconds(self) -> float:
-        """How much later than one's own the grants of others to a lost leader may end.
+        """The most by which the others' grants to a failed leader can outlast this member's.
 
-        They may have begun by one renewal later, and run on slower clocks.
+        They may have started one renewal later, and may run on slower clocks.
         """
         slower = self.grant_seconds * (self.clock_rate_bound - 1)
         return self.renew_seconds * self.clock_rate_bound + slower + self.settle_seconds
 
     @property
     def defer_seconds(self) -> float:
-        """How long a candidate waits for one above it that answered (R6).
+        """How long a candidate waits for a higher-ranked member that has answered (R6).
 
-        Once that one's grant has ended it asks, is voted for and announces itself.
+        That allows for the member's grant to end, and for its election and announcement.
         """
         return self.spread_seconds + self.patience_seconds
 
     @property
     def patience_seconds(self) -> float:
-        """What one leaves to a candidate that one voted for, or that was handed the lead."""
+        """How long to hold back for a candidate that got our vote or was handed leadership."""
         return 3 * self.reply_seconds * self.clock_rate_bound
 
     @property
     def rest_seconds(self) -> float:
-        """How long a leader that was found useless stays out, so that another gets in; and how
-        long it gets no grants, so that it loses its lease where a majority finds it so."""
+        """How long an unfit leader stays out of elections and is refused lease grants.
+
+        That is long enough for it to lose its lease and for another member to be elected.
+        """
         return 2 * self.lease_seconds
 
 
-class Hold:
-    """The lease as its leader counts it: each grant from when its renewal was sent."""
+class LeaderLease:
+    """The leader's view of its lease. Each grant is timed from when its renewal was sent."""
 
     def __init__(self, timing: Timing, now: float) -> None:
         self.renew_at = now
@@ -106,7 +111,7 @@ class Hold:
         self._granted_seconds: dict[Member, float] = {}
 
     def renew(self, now: float) -> int:
-        """The number of a renewal that is sent now, or later."""
+        """Return the sequence number for a renewal that will be sent no earlier than `now`."""
         oldest_at = now - self._timing.lease_seconds
         self._sent_at = {n: at for n, at in self._sent_at.items() if at > oldest_at}
         shortest = min([self._timing.lease_seconds, *self._granted_seconds.values()])
@@ -116,9 +121,10 @@ class Hold:
         return self._sequence
 
     def granted(self, member: Member, sequence: int, lease_seconds: float = 0) -> None:
-        """A grant arrived; one of a renewal that is older than a lease is worth nothing.
+        """Record a grant. A grant for a renewal more than one lease old has no effect.
 
-        :param lease_seconds: of the grantor, which abstains for no longer; 0: as long as ours.
+        :param lease_seconds: the grantor's lease length, which caps the grant; 0 means the same as
+            ours.
         """
         sent_at = self._sent_at.get(sequence, -math.inf)
         if sent_at < self._granted_at.get(member, -math.inf):
@@ -130,13 +136,13 @@ class Hold:
             self.renew_at = min(self.renew_at, sent_at + seconds / RENEWALS)
 
     def silent_seconds(self, member: Member, now: float) -> float:
-        """How long ago the last renewal was sent that this member granted."""
+        """Return the time since the last renewal that this member granted was sent."""
         return now - max(self._began_at, self._granted_at.get(member, -math.inf))
 
     def until(self, me: Member, membership: Membership) -> float:
-        """When the lease ends that a majority, `me` included, has granted by now.
+        """Return when the lease granted by a majority, including `me`, ends.
 
-        Before all time where too few ever granted; never where nobody else has a vote.
+        The result is minus infinity if too few have granted it, and infinity for a sole voter.
         """
         needed = membership.majority - 1
         if needed == 0:
@@ -148,7 +154,9 @@ class Hold:
         return sorted(others, reverse=True)[needed - 1]
 
     def lapses_at(self, me: Member, membership: Membership) -> float:
-        """When to give up: a new leader has one lease's time to get the first grants."""
+        """Return when the leader must step down. A new leader has one lease period to get
+        grants.
+        """
         return max(
             self.until(me, membership),
             self._began_at + self._timing.lease_seconds,
@@ -163,36 +171,36 @@ class _Granted:
 
 
 class Abstention:
-    """Why a member may not vote now: what it granted, now or before it was started.
+    """Tracks the lease grants, current or from before a restart, that stop a member from voting.
 
-    :param promised_seconds: the longest lease that it may have granted before its start.
+    :param promised_seconds: the longest lease that the member may have granted before it started.
     """
 
     def __init__(self, timing: Timing, now: float, promised_seconds: float = 0.0) -> None:
         self._timing = timing
-        # To whom it granted that, and when, is forgotten.
+        # A restart forgets which leader had the grant and since when, so assume the worst.
         before = replace(timing, lease_seconds=max(timing.lease_seconds, promised_seconds))
         self._start_until = now + before.grant_seconds
         self._grant: _Granted | None = None
 
     def granted(self, leader: Member, epoch: int, now: float) -> None:
-        """The lease was granted to a renewal that was received now."""
+        """Record a grant for a renewal that was received at `now`."""
         self._grant = _Granted(leader, epoch, now + self._timing.grant_seconds)
 
     def released(self, leader: Member, epoch: int) -> None:
-        """That leader serves in that epoch, and in those before it, no more."""
+        """Cancel the grant to `leader`, which no longer serves in `epoch` or any earlier epoch."""
         grant = self._grant
         if grant is not None and grant.leader == leader and grant.epoch <= epoch:
             self._grant = None
 
     def ends_at(self) -> float:
-        """When this member may vote for anybody, and stand itself."""
+        """Return when this member may vote for any candidate, or stand itself."""
         return max(self._start_until, self._grant.until if self._grant else -math.inf)
 
     def allows(self, candidate: Member, epoch: int, now: float) -> bool:
-        """Whether a vote in `epoch` could not meet a lease that still runs.
+        """Return whether a vote for `candidate` in `epoch` cannot conflict with a running lease.
 
-        A leader stops serving before it stands again; so its own lease is no reason against it.
+        A leader stops serving before it stands again, so its own lease does not count against it.
         """
         if now < self._start_until:
             return False

@@ -1,8 +1,8 @@
-"""What members say to each other, and what each remembers.
+"""The messages that members exchange in an election, and the ballot that each stores.
 
-The names are the field's: ELECTION, ANSWER and COORDINATOR of the Bully (Garcia-Molina, "Elections
-in a distributed computing system", 1982), votes as in Raft (Ongaro, "Consensus", 2014).
-Any message may be lost, late, repeated or overtaken by a later one.
+ELECTION, ANSWER and COORDINATOR come from the Bully algorithm (Garcia-Molina, "Elections in a
+distributed computing system", 1982), and the votes from Raft (Ongaro, "Consensus", 2014). Any
+message may be lost, delayed, duplicated or reordered.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from filegrid.election.quorum import Member
 
 @dataclass(frozen=True, slots=True, order=True)
 class LogPosition:
-    """The last entry of a log on stable storage: the later epoch is higher, then the index."""
+    """The position of a log's last durable entry, ordered by epoch and then by index."""
 
     epoch: int = 0
     index: int = 0
@@ -23,7 +23,7 @@ class LogPosition:
 
 @dataclass(frozen=True, slots=True, order=True)
 class Rank:
-    """The order of the Bully: the highest that can be reached ought to lead."""
+    """The Bully algorithm's ordering of members. The highest reachable member should lead."""
 
     log: LogPosition
     priority: int
@@ -32,10 +32,10 @@ class Rank:
 
 @dataclass(frozen=True, slots=True)
 class Ballot:
-    """What must survive a crash: the highest epoch taken part in, and the vote given there.
+    """A member's durable election state: its highest epoch, and its vote in that epoch.
 
-    :ivar lease_seconds: the longest lease that may have been granted since; 0 where a release that
-        did not say it stored this.
+    :ivar lease_seconds: the longest lease that it may have granted since; 0 if an earlier release
+        stored the ballot.
     """
 
     epoch: int = 0
@@ -43,13 +43,15 @@ class Ballot:
     lease_seconds: float = field(default=0.0, compare=False)
 
     def promising(self, lease_seconds: float) -> Ballot:
-        """The same, of who may grant a lease of so many seconds."""
+        """Return a copy that records that leases of `lease_seconds` may be granted."""
         return replace(self, lease_seconds=max(self.lease_seconds, lease_seconds))
 
 
 @dataclass(frozen=True, slots=True)
 class Election:
-    """Who is above me, and who would vote for me in `epoch`? Raises nobody's epoch (R6)."""
+    """A pre-vote request for `epoch`, which also finds higher-ranked members. No epoch rises
+    (R6).
+    """
 
     epoch: int
     log: LogPosition
@@ -58,9 +60,10 @@ class Election:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """I am above you and able to stand: wait once. Should you insist: whether I would vote for you.
+    """The reply of a higher-ranked member that can stand, which asks the candidate to wait once.
 
-    One message says both, so that neither overtakes the other.
+    `backs` says whether it would vote for the candidate if that insists. One message carries both
+    facts so that they cannot be reordered.
     """
 
     epoch: int
@@ -69,14 +72,14 @@ class Answer:
 
 @dataclass(frozen=True, slots=True)
 class PreVote:
-    """As far as I know now, I would vote for you in `epoch`."""
+    """A non-binding reply that the sender would currently vote for the recipient in `epoch`."""
 
     epoch: int
 
 
 @dataclass(frozen=True, slots=True)
 class VoteRequest:
-    """Vote for me in `epoch`; I lead in no earlier one any more."""
+    """A request for a vote in `epoch`. It implies that the sender leads no earlier epoch."""
 
     epoch: int
     log: LogPosition
@@ -84,14 +87,14 @@ class VoteRequest:
 
 @dataclass(frozen=True, slots=True)
 class Vote:
-    """You have my vote in `epoch`; it is on stable storage."""
+    """The sender's vote for the recipient in `epoch`, already on stable storage."""
 
     epoch: int
 
 
 @dataclass(frozen=True, slots=True)
 class Coordinator:
-    """I was elected and lead `epoch`; grant me the lease."""
+    """A new leader's announcement for `epoch`, and its first request for a lease."""
 
     epoch: int
     sequence: int
@@ -100,7 +103,7 @@ class Coordinator:
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """I still lead `epoch`; grant me the lease anew."""
+    """A request from the leader of `epoch` to renew its lease."""
 
     epoch: int
     sequence: int
@@ -109,10 +112,10 @@ class Renewal:
 
 @dataclass(frozen=True, slots=True)
 class LeaseGrant:
-    """From when I received that renewal I vote for nobody else, for one lease times the bound.
+    """A promise to vote for no other member for one lease times the clock rate bound.
 
-    Members may be set differently: it is the grantor's lease; 0 where one of the first release
-    does not say.
+    The promise runs from when the renewal was received. `lease_seconds` is the grantor's own
+    setting, which may differ from the leader's; release 0.1.0 leaves it at 0.
     """
 
     epoch: int
@@ -122,14 +125,14 @@ class LeaseGrant:
 
 @dataclass(frozen=True, slots=True)
 class Stale:
-    """What you said belongs to an epoch that has passed; mine is `epoch`."""
+    """The reply to a message from a past epoch. `epoch` is the sender's current one."""
 
     epoch: int
 
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """I lead `epoch` no more; what you granted me ends now, and `target` should stand first."""
+    """Notice that the leader of `epoch` has given up its lease, and `target` should stand first."""
 
     epoch: int
     target: Member | None
@@ -137,7 +140,7 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class TransferLeadership:
-    """To the leader of `epoch`: I am preferred to you and have caught up; hand over to me."""
+    """A higher-priority member's request that the leader of `epoch` hand over to it."""
 
     epoch: int
     priority: int

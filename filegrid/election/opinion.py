@@ -1,7 +1,7 @@
-"""What health nodes hold of the head that leads, and when that is a majority's opinion.
+"""The health nodes' opinions of the leader, and the rule for when they form a majority.
 
-Heads and health nodes count by the same rule, each for itself and only what came over the health
-node's own link: nobody is believed what others said.
+Heads and health nodes each count independently by the same rule. An opinion counts only if it
+arrived over that health node's own link, never second hand.
 """
 
 from __future__ import annotations
@@ -13,17 +13,17 @@ from filegrid.election.quorum import Member
 from filegrid.protocol.wire import health_pb2 as wire
 
 FRESH_SECONDS = 3.0
-"""What a health node said counts for so long; one that says nothing has no opinion."""
+"""How long an opinion stays valid. A silent health node has no opinion."""
 
 REPEAT_SECONDS = FRESH_SECONDS / 3
-"""After so long it says again what is no news; one message may be lost."""
+"""The interval at which an unchanged opinion is resent, which allows one message to be lost."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Opinion:
-    """Of one health node, about the head that leads now.
+    """One health node's opinion of the current leader.
 
-    :param evidence: why it is unfit to lead; empty where it is fit.
+    :param evidence: why the leader is unfit, or "" if it is fit.
     """
 
     leader: Member
@@ -49,9 +49,9 @@ class Opinion:
 
 
 class Opinions:
-    """The last of each health node.
+    """The latest opinion of each health node.
 
-    :param names: of all health nodes, as configured; what others say does not count.
+    :param names: the configured health nodes. Opinions from any other node are ignored.
     """
 
     def __init__(self, names: Collection[str]) -> None:
@@ -59,14 +59,14 @@ class Opinions:
         self._held: dict[str, tuple[Opinion, float]] = {}
 
     def hold(self, name: str, opinion: Opinion | None, now: float) -> None:
-        """This is what `name` says now; None: it cannot tell."""
+        """Record the current opinion of node `name`; None means that it has none."""
         if opinion is None or name not in self._names:
             self._held.pop(name, None)
         else:
             self._held[name] = (opinion, now)
 
     def against(self, leader: Member, epoch: int, now: float) -> dict[str, str]:
-        """The evidence of every health node that finds this leader, in this epoch, unfit."""
+        """Return the evidence of each health node that finds this leader unfit in this epoch."""
         return {
             name: opinion.evidence
             for name, (opinion, held_at) in sorted(self._held.items())
@@ -76,11 +76,13 @@ class Opinions:
         }
 
     def is_majority(self, names: Collection[str]) -> bool:
-        """Of all that are configured, whether they can be reached or not."""
+        """Return whether `names` are a majority of all configured health nodes, reachable or
+        not.
+        """
         return len(self._names.intersection(names)) > len(self._names) // 2
 
     def condemned(self, now: float) -> tuple[Member, int] | None:
-        """Whom a majority finds unfit, and in which epoch."""
+        """Return the leader and epoch that a majority finds unfit, or None."""
         for leader, epoch in {opinion.term for opinion, _ in self._held.values()}:
             if self.is_majority(self.against(leader, epoch, now)):
                 return leader, epoch

@@ -1,58 +1,60 @@
-"""When a preferred member asks for the lead: calmly, and the rarer the more often it lost it.
+"""Decide when a higher-priority member requests leadership, with exponential backoff.
 
-The election itself moves the lead only where it must. A member with a higher priority gets it by
-asking (:class:`~filegrid.election.events.Claim`) and by the planned handover that follows, which
-loses nothing and costs a fraction of a second; but a preferred member that comes and goes would
-make users pay that, and a failover each time, for ever. So it asks only once it has followed
-without a break for a while, which doubles with every time that it lost the lead not long ago.
+The election changes the leader only when it must. A higher-priority member takes over by a request
+(:class:`~filegrid.election.events.Claim`) and a planned handover, which loses nothing and takes a
+fraction of a second. If that member kept failing and returning, clients would suffer a handover and
+a failover each time. It therefore asks only after following without interruption for a period that
+doubles with each recent loss of leadership.
 
-Safety rests on nothing here: the claim may come at any time, and the leader may leave it.
+Safety does not depend on this module: a claim may come at any time, and the leader may ignore it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 
-CALM_SECONDS = 5.0
-"""How long it follows and lacks nothing before it asks for the first time."""
+STABLE_SECONDS = 5.0
+"""How long a member must be caught up with the leader before its first request."""
 
-MAX_CALM_SECONDS = 3600.0
+MAX_STABLE_SECONDS = 3600.0
 
-REMEMBERED_SECONDS = 2 * 3600.0
-"""A loss counts for so long: longer than the longest calm, or the damping would end by itself."""
+LOSS_WINDOW_SECONDS = 2 * 3600.0
+"""How long a loss of leadership counts. It exceeds the longest backoff, which would otherwise reset
+itself.
+"""
 
 
 def losses(elections: Iterable[tuple[str, float]], name: str, now: float) -> int:
-    """How often `name` lost the lead of late.
+    """Return how often `name` has recently lost leadership.
 
-    :param elections: who was elected, and when in seconds, the oldest first.
-    :param now: by the same clock. It may leap: that makes the calm longer or shorter, no more.
+    :param elections: the winner and time in seconds of each election, oldest first.
+    :param now: the time on the same clock. A clock jump only lengthens or shortens the backoff.
     """
     count, before = 0, ""
     for leader, at in elections:
-        if before == name and leader != name and abs(now - at) <= REMEMBERED_SECONDS:
+        if before == name and leader != name and abs(now - at) <= LOSS_WINDOW_SECONDS:
             count += 1
         before = leader
     return count
 
 
-def calm_seconds(lost: int) -> float:
-    """How long to be steady before asking, after so many losses."""
-    doublings = min(lost, 20)  # the float would overflow at some thousand
-    return min(CALM_SECONDS * 2.0**doublings, MAX_CALM_SECONDS)
+def stable_seconds(lost: int) -> float:
+    """Return how long a member must be stable before it asks, after `lost` recent losses."""
+    doublings = min(lost, 20)  # avoids a float overflow after about 1,000 losses
+    return min(STABLE_SECONDS * 2.0**doublings, MAX_STABLE_SECONDS)
 
 
 class Preference:
-    """One member's."""
+    """Times one member's requests for leadership."""
 
     def __init__(self) -> None:
         self._steady_since: float | None = None
 
     def asks(self, *, steady: bool, lost: Callable[[], int], now: float) -> bool:
-        """Whether to ask now. Where nothing comes of it, it asks again after as long a calm.
+        """Return whether to request leadership now. An ignored request repeats after the same wait.
 
-        :param steady: whether it follows another and lacks nothing, as far as it can see.
-        :param lost: as of :func:`losses`; looked up only where it matters.
+        :param steady: whether this member follows a leader and appears to be caught up.
+        :param lost: returns the result of :func:`losses`. It is called only when needed.
         """
         if not steady:
             self._steady_since = None
@@ -60,7 +62,7 @@ class Preference:
         if self._steady_since is None:
             self._steady_since = now
         seconds = now - self._steady_since
-        if seconds < CALM_SECONDS or seconds < calm_seconds(lost()):
+        if seconds < STABLE_SECONDS or seconds < stable_seconds(lost()):
             return False
         self._steady_since = now
         return True

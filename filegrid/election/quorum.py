@@ -1,4 +1,4 @@
-"""Who takes part in an election, and how many make a majority."""
+"""The members of an election, and the quorum that they need."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 
 class Member(NamedTuple):
-    """A node with its data folder: one whose disk was wiped is another member (R2)."""
+    """A node together with its data folder. A node whose disk was wiped is a new member (R2)."""
 
     name: str
     incarnation: bytes = b""
@@ -19,13 +19,13 @@ class Member(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """The configuration of the cluster, as the newest entry of the log has it.
+    """The cluster configuration in the newest log entry.
 
-    It may be replaced by one with a single voter more or less, once the one before it is
-    committed (R7): the majorities of two such neighbours always share a member.
+    Once committed, it may be replaced by one with a single voter added or removed (R7). Any
+    majorities of two such configurations overlap.
 
-    :param voters: who votes and counts.
-    :param learners: who is told who leads, and neither votes nor counts.
+    :param voters: the members that vote and count towards a quorum.
+    :param learners: the members that follow the leader, but neither vote nor count.
     """
 
     voters: frozenset[Member]
@@ -33,15 +33,15 @@ class Membership:
 
     @property
     def majority(self) -> int:
-        """Of all voters, whether they can be reached or not."""
+        """The size of a majority of all voters, reachable or not."""
         return len(self.voters) // 2 + 1
 
     def has_majority(self, members: Collection[Member]) -> bool:
-        """Whether enough of `members` are voters, in their configured incarnations (R2)."""
+        """Return whether `members` include a majority of the voters, by incarnation (R2)."""
         return len(self.voters.intersection(members)) >= self.majority
 
     def besides(self, member: Member) -> list[Member]:
-        """Everybody else, learners included, in a fixed order."""
+        """Return all other members, including learners, in sorted order."""
         return sorted((self.voters | self.learners) - {member})
 
     def voters_besides(self, member: Member) -> list[Member]:

@@ -1,4 +1,4 @@
-"""One try of a member to be elected: who backs it, and who has answered at all."""
+"""One round of an election: which members support the candidate, and which have replied."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from filegrid.election.quorum import Member, Membership
 
 
 class Round:
-    """Questions to all voters, and the replies to them.
+    """The tally of replies to a pre-vote or vote request.
 
-    :param epoch: what the member would lead, or asks votes for.
-    :param closes_at: when there is no use in waiting longer for replies.
-    :param insists: it has deferred once already and does so no more.
+    :param epoch: the epoch that the member wants to lead.
+    :param closes_at: the deadline for replies.
+    :param insists: whether the member has already deferred once, and will not do so again.
     """
 
     def __init__(self, me: Member, epoch: int, closes_at: float, *, insists: bool = False) -> None:
@@ -21,18 +21,18 @@ class Round:
         self._replied = {me}
 
     def missed(self, member: Member) -> None:
-        """It cannot be reached: nothing is to be expected of it."""
+        """Record that `member` is unreachable and will not reply."""
         self._replied.add(member)
 
     def backed(self, member: Member) -> None:
-        """It is for this member: would vote for it, or has."""
+        """Record a pre-vote or vote from `member`."""
         self._replied.add(member)
         self._backers.add(member)
 
     def is_complete(self, membership: Membership) -> bool:
-        """Nothing is to be learned by waiting."""
+        """Return whether there is no need to wait for more replies."""
         return self.insists or membership.voters <= self._replied
 
     def is_carried(self, membership: Membership) -> bool:
-        """A majority of all voters is for this member (R2)."""
+        """Return whether a majority of all voters supports this member (R2)."""
         return membership.has_majority(self._backers)

@@ -1,7 +1,7 @@
-"""The table of transitions: for every state and input what is done, and where that may lead.
+"""The election's transition table: the action and possible next states for each state and input.
 
-A pair that is not in it is an error, as is a change of state that its row does not name. The
-picture in ``docs/election.md`` is drawn from it by :mod:`filegrid.election.diagram`.
+A missing pair is an error, and so is a transition that its row does not list.
+:mod:`filegrid.election.diagram` generates the diagram in ``docs/election.md`` from this table.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ from filegrid.election.messages import (
 
 
 class State(Enum):
-    PASSIVE = "knows of no vote of its own, and does not stand"
-    FOLLOWING = "under a leader, or waiting for one"
-    STANDING = "asks who is above, and who would vote"
-    DEFERRING = "one above has answered, and is waited for once"
+    PASSIVE = "not a voter, and does not stand"
+    FOLLOWING = "follows a leader, or waits for one"
+    STANDING = "runs a pre-vote, and looks for higher ranks"
+    DEFERRING = "waits once for a higher-ranked member"
     CANDIDATE = "has voted for itself and asks for votes"
     LEADING = "was elected, and renews its lease"
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One cell: the action is a method of the machine, None: nothing is done."""
+    """One table entry. `action` names a method of the state machine, or is None for no action."""
 
     action: str | None
     leads_to: tuple[State, ...] = ()
@@ -57,7 +57,7 @@ _SEEKING = (STANDING, DEFERRING, CANDIDATE)
 _FREE = (FOLLOWING, *_SEEKING)
 
 _ROWS: Sequence[tuple[type[Input], Sequence[State], str | None, tuple[State, ...]]] = (
-    # input, in these states, action, may lead to (besides where it is)
+    # input, states, action, possible next states (besides the current one)
     (Election, (FOLLOWING,), "consider", (STANDING,)),
     (Election, (PASSIVE, *_SEEKING), "consider", ()),
     (Election, (LEADING,), None, ()),
@@ -98,7 +98,7 @@ _ROWS: Sequence[tuple[type[Input], Sequence[State], str | None, tuple[State, ...
     (Suspect, (LEADING,), "suspect", (FOLLOWING,)),
     (Configure, (PASSIVE,), "configure", (FOLLOWING,)),
     (Configure, _FREE, "configure", (PASSIVE,)),
-    (Configure, (LEADING,), "configure", (FOLLOWING,)),  # and from there, if it has no vote
+    (Configure, (LEADING,), "configure", (FOLLOWING,)),  # then on to PASSIVE, if it has no vote
     (HandOver, (LEADING,), "hand_over", (FOLLOWING,)),
     (HandOver, (PASSIVE, *_FREE), None, ()),
     (Claim, (FOLLOWING,), "claim", ()),

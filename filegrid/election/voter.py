@@ -1,6 +1,6 @@
-"""What every member of a cluster does, whether it would lead or not: it votes and follows.
+"""Voting and following, which every member does whether or not it stands for election.
 
-The rules are those of Raft (Ongaro 2014), with a lease (Gray and Cheriton 1989) beside them.
+The rules are those of Raft (Ongaro 2014), extended with a lease (Gray and Cheriton 1989).
 """
 
 from __future__ import annotations
@@ -62,9 +62,9 @@ class Voter:
         self.me = me
         self.state = FOLLOWING if me in membership.voters else PASSIVE
         self.leader: Member | None = None
-        """Who leads, as far as is known here."""
+        """The current leader, if this member knows of one."""
         self.log = log
-        """The end of the log on stable storage; whoever drives this keeps it up to date."""
+        """The end of the durable log. The driver of the state machine keeps it up to date."""
         self._priority = priority
         self._membership = membership
         self._timing = timing
@@ -72,7 +72,7 @@ class Voter:
         self._ballots = Ballots(ballot, timing.lease_seconds)
         self._abstention = Abstention(timing, now, ballot.lease_seconds)
         self._rests_until = -math.inf
-        self._term = Term(0, me, 0)  # the last that is known here
+        self._term = Term(0, me, 0)  # the latest known term
         self._suspected: tuple[Member, int] | None = None
         self._suspects_until = -math.inf
         self._now = now
@@ -82,20 +82,20 @@ class Voter:
 
     @property
     def epoch(self) -> int:
-        """The highest epoch that this member took part in; it only rises."""
+        """The highest epoch in which this member has taken part. It never decreases."""
         return self._ballots.epoch
 
     def obeys(self, leader: Member, epoch: int) -> bool:
-        """Whether entries of this leader may be taken into the log, and acknowledged to it.
+        """Return whether entries from this leader may be appended and acknowledged.
 
-        Ask before writing them, and again once they are on stable storage: a vote given meanwhile
+        Check before writing them and again once they are durable, because a vote cast in between
         forbids the acknowledgement.
         """
         known = self.leader == leader and self._term.epoch == epoch
         return known and self.epoch <= epoch and not self._ballots.storing
 
     def handle(self, event: Event, now: float) -> tuple[Effect, ...]:
-        """Take in one event; carry out what comes out, in order."""
+        """Process one event, and return the effects that the caller must carry out in order."""
         self._now = now
         if isinstance(event, Received):
             assert event.sender != self.me
@@ -124,14 +124,17 @@ class Voter:
         return max(self._abstention.ends_at() + self._timing.settle_seconds, self._rests_until)
 
     def _rest(self, seconds: float) -> None:
-        """Leave it to others to stand, for so long at least."""
+        """Refrain from standing for election for at least `seconds`."""
         self._rests_until = max(self._rests_until, self._now + seconds)
 
     # Votes
 
     def _would_vote(self, epoch: int, log: LogPosition) -> bool:
-        """Never twice in an epoch, never against a lease (R5), never for a log that lacks a part of
-        one's own: what a majority holds, every later leader holds."""
+        """Return whether this member may vote for the sender.
+
+        It never votes twice in an epoch, against a running lease (R5), or for a log that is behind
+        its own. Every later leader therefore has all entries that a majority holds.
+        """
         return (
             not self._ballots.storing
             and epoch > self.epoch
@@ -140,9 +143,11 @@ class Voter:
         )
 
     def _vote(self, message: VoteRequest) -> None:
-        """A candidate asks whom its own log names, in this incarnation, as a voter (R2). That says
-        more than one's own log, which may end before it: so whoever is asked votes, if need be
-        without having heard of its vote (Ongaro 2014, 4.1)."""
+        """Handle a vote request, even if this member does not know that it is a voter.
+
+        A candidate asks only the incarnations that its own log lists as voters (R2), and this
+        member's log may end before that entry (Ongaro 2014, 4.1).
+        """
         if self._ballots.is_for(self._sender, message.epoch):
             self._send(self._sender, Vote(message.epoch))
         elif message.epoch <= self.epoch:
@@ -162,7 +167,7 @@ class Voter:
     # Following
 
     def _follow(self, message: Coordinator | Renewal) -> None:
-        """Grant the lease: no vote against it from now on."""
+        """Follow the sender and grant its lease, which rules out voting against it meanwhile."""
         epoch, leader = message.epoch, self._sender
         if epoch < self.epoch:
             self._send(leader, Stale(self.epoch))
@@ -170,9 +175,9 @@ class Voter:
         if self._ballots.storing or self._suspects(leader, epoch):
             return
         if self.state is LEADING:
-            self._step_down("another was elected")
+            self._step_down("another member was elected")
         self._become(FOLLOWING)
-        effects = self._note(message)
+        effects = self._record_leader(message)
         self._abstention.granted(leader, epoch, self._now)
         grant = LeaseGrant(epoch, message.sequence, self._timing.lease_seconds)
         effects.append(Send(leader, grant))
@@ -182,28 +187,31 @@ class Voter:
             self._out += effects
 
     def _suspects(self, leader: Member, epoch: int) -> bool:
-        """For so long that without us it loses its lease. Where it has not, others found it fit,
-        and who goes on refusing lacks what is appended."""
+        """Return whether this member is still refusing lease grants to an unfit leader.
+
+        The refusal lasts long enough for the lease to lapse. If it does not lapse, the others found
+        the leader fit, and refusing any longer would only leave this member's log behind.
+        """
         return self._suspected == (leader, epoch) and self._now < self._suspects_until
 
-    def _note(self, message: Coordinator | Renewal) -> list[Effect]:
-        """Remember who leads; the effect of that, if it is news."""
+    def _record_leader(self, message: Coordinator | Renewal) -> list[Effect]:
+        """Record the leader, and return a Follow effect if it has changed."""
         term = Term(message.epoch, self._sender, message.priority)
         assert term.epoch != self._term.epoch or term.leader == self._term.leader, (
-            "two lead one epoch",
+            "two leaders in one epoch",
             term,
             self._term,
         )
-        is_news = self.leader != term.leader or self._term.epoch != term.epoch
+        is_new = self.leader != term.leader or self._term.epoch != term.epoch
         self.leader, self._term = term.leader, term
-        return [Follow(term.leader, term.epoch)] if is_news else []
+        return [Follow(term.leader, term.epoch)] if is_new else []
 
     def _learn(self, message: Coordinator | Renewal) -> None:
-        """One without a vote follows too, and grants nothing (R2)."""
+        """Follow a leader as a non-voter, without granting a lease (R2)."""
         if message.epoch < self.epoch:
             self._send(self._sender, Stale(self.epoch))
         elif message.epoch >= self._term.epoch:
-            self._out += self._note(message)
+            self._out += self._record_leader(message)
 
     def _step_down(self, reason: str) -> None:
         self._become(FOLLOWING)

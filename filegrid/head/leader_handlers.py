@@ -8,7 +8,7 @@ from filegrid.head.api.enrollment import EnrollmentHandlers
 from filegrid.head.api.failure_reports import FailureReportHandlers
 from filegrid.head.api.files import FileHandlers
 from filegrid.head.api.listings import ListingHandlers
-from filegrid.head.api.manifests import Manifests
+from filegrid.head.api.manifests import ManifestHandlers
 from filegrid.head.api.operations import OperatorHandlers
 from filegrid.head.api.permissions import GrantHandlers
 from filegrid.head.api.shares import ShareHandlers
@@ -45,7 +45,7 @@ class LeaderHandlers:
             scheduled_backups=workers.backups,
             upgrade=term.upgrade,
         )
-        manifests = Manifests(
+        manifests = ManifestHandlers(
             namespace,
             fleet,
             wholes=workers.merger,

@@ -1,4 +1,4 @@
-"""When the coordinator of the health nodes gives a verdict, so that flapping is damped."""
+"""Decide when the coordinating health node issues a verdict, with damping against flapping."""
 
 from __future__ import annotations
 
@@ -8,20 +8,22 @@ from filegrid.election.opinion import Opinions
 from filegrid.election.quorum import Member
 
 HOLD_SECONDS = 0.15
-"""For so long a majority must be of one opinion: what one look shows may be a hiccup."""
+"""How long a majority must agree before a verdict, since a single probe may hit a brief glitch."""
 
 QUIET_SECONDS = 10.0
-"""Between two verdicts on one head: it cannot be thrown out again and again."""
+"""The minimum interval between verdicts against one head, so that it is not deposed repeatedly."""
 
 CALM_SECONDS = 2.0
-"""Between any two verdicts: the next leader has its time to be elected and to begin."""
+"""The minimum interval between any two verdicts, which lets the next leader be elected and
+start.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Verdict:
-    """A majority of all health nodes finds `leader`, in `epoch`, unfit.
+    """The finding of a majority of all health nodes that `leader` is unfit in `epoch`.
 
-    :param evidence: of each health node that agrees, by its name.
+    :param evidence: the evidence of each agreeing health node, by name.
     """
 
     leader: Member
@@ -29,8 +31,8 @@ class Verdict:
     evidence: dict[str, str]
 
 
-class Deliberation:
-    """Every health node feeds one, so that whichever comes to coordinate knows what was before."""
+class VerdictDamper:
+    """Rate-limits verdicts. Every health node keeps one, so a new coordinator knows the history."""
 
     def __init__(self) -> None:
         self._term: tuple[Member, int] | None = None
@@ -38,13 +40,13 @@ class Deliberation:
         self._given_at: dict[str, float] = {}
 
     def given(self, head: str, now: float) -> None:
-        """A verdict on this head came, from here or from another coordinator."""
+        """Record a verdict against `head`, from this node or another coordinator."""
         self._given_at[head] = now
 
     def decide(self, opinions: Opinions, newest_epoch: int, now: float) -> Verdict | None:
-        """A verdict that is to be given now; asked for some times a second.
+        """Return the verdict to issue now, if any. Called several times a second.
 
-        :param newest_epoch: of the heads, as is known here: over those before it nobody sits.
+        :param newest_epoch: the heads' latest known epoch. Leaders of earlier epochs are ignored.
         """
         term = opinions.condemned(now)
         if term is not None and term[1] < newest_epoch:

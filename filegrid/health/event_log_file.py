@@ -1,6 +1,6 @@
-"""The file in which a health node keeps elections and verdicts.
+"""The file in which a health node stores elections and verdicts.
 
-It holds one event to a line, as protobuf's JSON, for people to read when no node runs::
+Each line is one event in protobuf's JSON format, so it can be read when no node is running::
 
     {"kind": "KIND_ELECTION", "epoch": "3", "node": "head-2", "atMs": "1767225600123"}
 """
@@ -19,17 +19,17 @@ from filegrid.storage.disk import grid_errors, read_file, replace_file
 _log = Logger()
 
 
-class ChronicleFile:
-    """Methods block; one thread at a time calls them."""
+class EventLogFile:
+    """Reads and writes the event file. The methods block, and are not thread-safe."""
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
         self._path = path
 
     def read(self) -> list[Event]:
-        """Lines that cannot be read are left out: nothing rests on them.
+        """Return the stored events. Malformed lines are skipped, as nothing depends on them.
 
-        :raises DiskFailed: where the file cannot be read.
+        :raises DiskFailed: if the file cannot be read.
         """
         with grid_errors(self._path):
             if not self._disk.exists(self._path):
@@ -40,11 +40,11 @@ class ChronicleFile:
             try:
                 events.append(json_format.Parse(line, Event(), ignore_unknown_fields=True))
             except (json_format.ParseError, UnicodeDecodeError):
-                _log.warn("{path}: a line cannot be read: {line}", path=self._path, line=line)
+                _log.warn("{path}: skipping a malformed line: {line}", path=self._path, line=line)
         return events
 
     def write(self, events: Sequence[Event]) -> None:
-        """:raises DiskFailed: where they could not be made durable."""
+        """Durably replace the file's contents with `events`, or raise DiskFailed."""
         lines = [json_format.MessageToJson(event, indent=None) + "\n" for event in events]
         with grid_errors(self._path):
             replace_file(self._disk, self._path, "".join(lines).encode())

@@ -1,17 +1,17 @@
-"""Whether the head that leads is fit to: judged by what the heads answer, or do not.
+"""Decide from probe responses whether the leading head is fit to lead.
 
 ============ ====================================== ==================================
-fit          while                                  unfit, after
+check        passes while                           fails after
 ============ ====================================== ==================================
-it answers   a probe was answered lately            ``silent_seconds``
-its disk     writes to its log end                  ``stuck_seconds``, of one write
-its log      what it took is committed and applied  ``stuck_seconds`` without progress
-it serves    it holds the lease                     as for its log
+response     a probe was answered recently          ``silent_seconds``
+disk         writes to its log complete             ``stuck_seconds`` for one write
+log          its entries are committed and applied  ``stuck_seconds`` without progress
+lease        it holds the lease                     ``stuck_seconds`` without progress
 ============ ====================================== ==================================
 
-Time counts only while the judge itself ran (R18). And a leader is unfit only where the others
-could do better: a majority of all heads without it answers, and their disks do. So a judge that
-is cut off, or a machine on which everything is slow, moves nobody.
+Time counts only while the health node itself is running (R18). A leader is unfit only if the others
+could do better: they must form a majority of all heads, respond to probes, and have working disks.
+A partitioned health node, or a machine on which everything is slow, therefore deposes no leader.
 """
 
 from __future__ import annotations
@@ -22,24 +22,25 @@ from dataclasses import dataclass
 from filegrid.election.opinion import Opinion
 from filegrid.election.quorum import Member
 
-SETTLE_SECONDS = 3.0
-"""After the judge's own start nobody is found silent for so long: links come up one by one."""
+STARTUP_GRACE_SECONDS = 3.0
+"""The grace period after a health node starts, during which its links come up one by one."""
 
 FORGOTTEN_SECONDS = 5.0
-"""A term that no head has spoken of for so long may be of an earlier lineage (R12): heads that were
-made of a backup go on from its epoch, which may be lower."""
+"""A term that no head has reported for this long may belong to an earlier lineage (R12). Heads
+restored from a backup continue from its epoch, which may be lower.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Answer:
-    """What a head said of itself.
+class ProbeResponse:
+    """A head's response to a probe.
 
-    :param leader: who leads as far as it knows, in `epoch`.
-    :param serves: it leads, and holds the lease.
-    :param last_index: of its log; up to `applied_index` all is done.
-    :param disk_waits_seconds: how long the oldest write to its log has not ended.
-    :param voters: how many heads have a vote; 0: it does not say.
-    :param has_vote: whether this one has.
+    :param leader: the leader of `epoch`, as far as the head knows.
+    :param serves: whether the head is the leader and holds the lease.
+    :param last_index: the end of its log, which is applied up to `applied_index`.
+    :param disk_waits_seconds: how long its oldest log write has been pending.
+    :param voters: the number of voting heads, or 0 if not reported.
+    :param has_vote: whether this head is a voter.
     """
 
     member: Member
@@ -54,23 +55,24 @@ class Answer:
 
     @property
     def is_idle(self) -> bool:
-        """It serves, and all that it took is done."""
+        """Whether the head is serving and has applied its whole log."""
         return self.serves and self.last_index <= self.applied_index
 
 
 @dataclass(slots=True)
 class _Head:
-    answer: Answer
+    answer: ProbeResponse
     heard_at: float
     stuck_since: float
-    """The first answer with the same entries waiting; the last one, where none are."""
+    """When the head last made progress or was idle."""
 
 
 class Judge:
-    """One health node's opinion; all times in seconds in which the judge ran.
+    """Forms one health node's opinion. All times count only the seconds in which the node ran.
 
-    :param heads: how many are configured.
-    :param most_gap_seconds: between two judgements; above it the judge itself was stopped.
+    :param heads: the number of configured heads.
+    :param most_gap_seconds: the longest normal interval between evaluations. Any excess means that
+        this node was paused.
     """
 
     def __init__(
@@ -90,15 +92,15 @@ class Judge:
         self._ran = 0.0
         self._heads: dict[str, _Head] = {}
         self._term: tuple[Member, int] | None = None
-        self._term_at = self._told_at = 0.0  # when it was heard of first, and last
+        self._term_at = self._reported_at = 0.0  # when the term was first and last reported
 
     @property
     def term(self) -> tuple[Member, int] | None:
-        """The last leader that a head spoke of, and its epoch."""
+        """The latest leader that any head has reported, and its epoch."""
         return self._term
 
-    def heard(self, answer: Answer) -> None:
-        """A head has answered a probe."""
+    def heard(self, answer: ProbeResponse) -> None:
+        """Record a head's response to a probe."""
         name = answer.member.name
         if answer.serves and answer.voters:
             self._majority = answer.voters // 2 + 1  # heads were added or removed
@@ -116,28 +118,28 @@ class Judge:
         if answer.leader is not None:
             self._hear_of(answer.leader, answer)
 
-    def _hear_of(self, leader: Member, answer: Answer) -> None:
+    def _hear_of(self, leader: Member, answer: ProbeResponse) -> None:
         term = (leader, answer.epoch)
-        is_forgotten = answer.serves and self._ran - self._told_at > FORGOTTEN_SECONDS
+        is_forgotten = answer.serves and self._ran - self._reported_at > FORGOTTEN_SECONDS
         if self._term is None or answer.epoch > self._term[1] or is_forgotten:
             self._term, self._term_at = term, self._ran
         if term == self._term:
-            self._told_at = self._ran
+            self._reported_at = self._ran
 
     def judge(self, now: float) -> Opinion | None:
-        """Let time pass up to `now`; None where this judge cannot tell."""
+        """Advance the time to `now`, and return this node's opinion, or None if it has none."""
         self._ran += min(max(0.0, now - self._judged_at), self._most_gap_seconds)
         self._judged_at = now
         if self._term is None:
             return None
         leader, epoch = self._term
         evidence = self._evidence(leader)
-        if evidence and len(self._able(leader)) < self._majority:
+        if evidence and len(self._healthy_voters(leader)) < self._majority:
             return None
         return Opinion(leader=leader, epoch=epoch, evidence=evidence)
 
-    def _able(self, leader: Member) -> Collection[str]:
-        """The heads that could elect another one."""
+    def _healthy_voters(self, leader: Member) -> Collection[str]:
+        """Return the healthy voters that could elect another leader."""
         return [
             name
             for name, head in self._heads.items()
@@ -150,20 +152,20 @@ class Judge:
     def _evidence(self, leader: Member) -> str:
         head = self._heads.get(leader.name)
         if head is None or head.answer.member != leader:
-            since = max(SETTLE_SECONDS, self._term_at)
+            since = max(STARTUP_GRACE_SECONDS, self._term_at)
         else:
             since = max(head.heard_at, self._term_at)
         if self._ran - since >= self._silent_seconds:
             return f"no answer for {self._ran - since:.1f} s"
         if head is None or head.answer.member != leader or head.answer.leader != leader:
-            return ""  # not met yet, or it leads no more
+            return ""  # not probed yet, or no longer the leader
         answer = head.answer
         stuck = head.heard_at - max(head.stuck_since, self._term_at)
         if max(stuck, answer.disk_waits_seconds) < self._stuck_seconds:
             return ""
         if answer.disk_waits_seconds >= self._stuck_seconds / 2:
-            return f"a write to its log has not ended after {answer.disk_waits_seconds:.1f} s"
+            return f"a write to its log has been pending for {answer.disk_waits_seconds:.1f} s"
         if not answer.serves:
-            return f"it leads and has served nothing for {stuck:.1f} s"
+            return f"it is the leader but has not been serving for {stuck:.1f} s"
         waiting = answer.last_index - answer.applied_index
-        return f"its log has not moved for {stuck:.1f} s, and {waiting} entries wait"
+        return f"its log has made no progress for {stuck:.1f} s (pending entries: {waiting})"

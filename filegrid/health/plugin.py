@@ -1,4 +1,4 @@
-"""What `twistd filegrid-health` runs."""
+"""The `twistd filegrid-health` plugin."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ class Options(ServiceOptions):
 
 
 def make_service(options: Options) -> IService:
-    """A health node with these options.
+    """Return the service that runs a health node with these options.
 
-    :raises GridError: one line: what is wrong, and what mends it.
+    :raises GridError: if the node cannot start, with a one-line reason and fix.
     """
     return NodeService(
         Role.HEALTH, options.settings(), _open, create=False, config=options["config"]

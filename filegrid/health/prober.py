@@ -1,4 +1,4 @@
-"""Probing the heads: one question at a time to each, a few times a second to the leader."""
+"""Probe the heads, with one probe in flight to each and several a second to the leader."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from weakref import WeakKeyDictionary
 from filegrid.election.opinion import REPEAT_SECONDS
 from filegrid.election.quorum import Member
 from filegrid.errors import DeadlineExceeded, GridError
-from filegrid.health.judge import Answer
+from filegrid.health.judge import ProbeResponse
 from filegrid.model import Address, Role
 from filegrid.net.election_driver import peer_member
 from filegrid.net.known_heads import remember_heads, remembered_heads
@@ -24,14 +24,17 @@ from filegrid.protocol.wire import health_pb2 as wire
 from filegrid.runtime import Runtime
 
 MAX_MISSES = 16
-"""Probes in a row that a link may lose before it is dropped: the way may be another one."""
+"""The number of consecutive timeouts after which a link is dropped, as a new one may take a working
+route.
+"""
 
 
 @dataclass(slots=True)
-class _Asked:
-    """What a head was asked last over one link.
+class _LastProbe:
+    """The last probe sent over one link.
 
-    :ivar waits: for its answer; :ivar misses: how many in a row did not come in time.
+    :ivar waits: whether its response is still outstanding.
+    :ivar misses: the number of consecutive probes that timed out.
     """
 
     probe: wire.Probe | None = None
@@ -40,12 +43,12 @@ class _Asked:
     misses: int = 0
 
 
-class Probing:
-    """Keeps a link to every head and asks over it.
+class Prober:
+    """Keeps a link to every head and sends probes over it.
 
-    :param heard: told what a head answers.
-    :param revoked: told which list of revoked certificates the leading head has, on which link.
-    :param timeout_seconds: how long a head has for an answer.
+    :param heard: called with each response.
+    :param revoked: called with the leader's link and the version of its revocation list.
+    :param timeout_seconds: the timeout of one probe.
     """
 
     def __init__(
@@ -55,7 +58,7 @@ class Probing:
         *,
         hello: Callable[[], frame_pb2.Hello],
         service: Service,
-        heard: Callable[[Answer], None],
+        heard: Callable[[ProbeResponse], None],
         revoked: Callable[[Link, int], None],
         timeout_seconds: float,
     ) -> None:
@@ -65,7 +68,7 @@ class Probing:
         self._revoked = revoked
         self._timeout_seconds = timeout_seconds
         self._tasks = Tasks("probing")
-        self._asked: WeakKeyDictionary[Link, _Asked] = WeakKeyDictionary()
+        self._asked: WeakKeyDictionary[Link, _LastProbe] = WeakKeyDictionary()
         dialler = partial(Dialler, runtime, role=Role.HEAD, hello=hello, service=service)
         self._diallers = Diallers(dialler, heads)
         self._diallers.learn(remembered_heads(runtime))
@@ -78,14 +81,14 @@ class Probing:
         await self._tasks.stop()
 
     def turn(self, probe: wire.Probe, leader: Member | None) -> None:
-        """Say `probe` to the heads that can be reached and have answered what they were asked.
+        """Send `probe` to the reachable heads that have no probe outstanding.
 
-        While the leader answers, those that only follow hear what is new, and are asked now and
-        then. Once it is late it matters whether they could do better.
+        While the leader responds on time, standby heads are probed only on changes and
+        occasionally. Once it is late, all are probed, to see whether they could do better.
         """
         now = self._clock.seconds()
         links = [dialler.link for dialler in self._diallers if dialler.link is not None]
-        asked = {link: self._asked.setdefault(link, _Asked()) for link in links if link.alive}
+        asked = {link: self._asked.setdefault(link, _LastProbe()) for link in links if link.alive}
         leading = [link for link in asked if peer_member(link) == leader]
         is_calm = bool(leading) and not asked[leading[0]].waits
         for link, last in asked.items():
@@ -95,7 +98,7 @@ class Probing:
             last.probe, last.at, last.waits = probe, now, True
             self._tasks.begin(self._ask(link, probe, last))
 
-    async def _ask(self, link: Link, probe: wire.Probe, asked: _Asked) -> None:
+    async def _ask(self, link: Link, probe: wire.Probe, asked: _LastProbe) -> None:
         try:
             answer = await link.call(probe, wire.Probed, timeout_seconds=self._timeout_seconds)
         except DeadlineExceeded as error:
@@ -103,7 +106,7 @@ class Probing:
             if asked.misses >= MAX_MISSES:
                 link.abort(error)
         except GridError:
-            pass  # it does not answer: that is what this is about
+            pass  # the judge detects the missing response
         else:
             asked.misses = 0
             self._heard(_answer(link, answer))
@@ -116,15 +119,15 @@ class Probing:
             asked.waits = False
 
 
-def _answer(link: Link, said: wire.Probed) -> Answer:
-    return Answer(
+def _answer(link: Link, response: wire.Probed) -> ProbeResponse:
+    return ProbeResponse(
         member=peer_member(link),
-        leader=Member(said.leader, said.incarnation) if said.leader else None,
-        epoch=said.epoch,
-        serves=said.serves,
-        last_index=said.last_index,
-        applied_index=said.applied_index,
-        disk_waits_seconds=said.disk_waits_ms / 1000,
-        voters=said.voters,
-        has_vote=not said.has_no_vote,
+        leader=Member(response.leader, response.incarnation) if response.leader else None,
+        epoch=response.epoch,
+        serves=response.serves,
+        last_index=response.last_index,
+        applied_index=response.applied_index,
+        disk_waits_seconds=response.disk_waits_ms / 1000,
+        voters=response.voters,
+        has_vote=not response.has_no_vote,
     )

@@ -1,8 +1,8 @@
-"""A health node: it probes the heads, and with the others it judges the one that leads.
+"""The health node, which probes the heads and decides with its peers whether the leader is fit.
 
-Every few moments each tells each, and every head, what it holds of the leader. Whichever of them
-coordinates gives the verdict, once a majority has been of one opinion for a while. A verdict
-alone moves no head: each counts for itself the opinions that reached it.
+Each health node regularly sends its opinion of the leader to the other health nodes and to every
+head. The coordinator issues a verdict once a majority has agreed for a while. A verdict alone
+deposes no leader: each head also counts the opinions that it has received itself.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from filegrid.config.settings import Settings
-from filegrid.election.event_log import Chronicle
+from filegrid.election.event_log import ElectionEventLog
 from filegrid.election.lease import Timing
 from filegrid.election.messages import Ballot, LogPosition
 from filegrid.election.opinion import REPEAT_SECONDS, Opinion, Opinions
 from filegrid.election.quorum import Member
 from filegrid.errors import GridError, InvalidRequest, NotPermitted
-from filegrid.health.damping import Deliberation, Verdict
-from filegrid.health.event_log_file import ChronicleFile
+from filegrid.health.damping import Verdict, VerdictDamper
+from filegrid.health.event_log_file import EventLogFile
 from filegrid.health.judge import Judge
-from filegrid.health.prober import Probing
+from filegrid.health.prober import Prober
 from filegrid.model import HEADS, HEALTH_NODES, Identity, Role
 from filegrid.monitoring.exposition import Family, sample
 from filegrid.net.certificate_renewal import ask_heads
@@ -43,20 +43,20 @@ from filegrid.runtime import Listener, Runtime
 from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.data_folder import DataFolder
 
-STANDS_SECONDS = 3.0
-"""For so long the heads are asked to act on a verdict: by then another one leads."""
+VERDICT_SECONDS = 3.0
+"""How long the heads are asked to act on a verdict. A new leader is elected by then."""
 
 MAX_EVENTS = 1000
-"""An election takes about a second: these are a quarter of an hour of the worst day."""
+"""The number of events kept. At one election a second, that covers a quarter of an hour."""
 
 
 _log = Logger()
 
 
-class _Configured:
-    """The health nodes vote by their names alone, for they have no log that could say more.
+class _FixedMembership:
+    """The health nodes' fixed membership. They have no log, so voters are identified by name alone.
 
-    One that was wiped has forgotten its votes; see :func:`first_ballot`.
+    A node whose disk was wiped has forgotten its votes; see :func:`first_ballot`.
     """
 
     position = LogPosition()
@@ -66,11 +66,11 @@ class _Configured:
 
 
 class HealthNode:
-    """One health node. All is open and loaded when it is made; :meth:`start` serves.
+    """One health node. It is fully loaded when constructed, and :meth:`start` begins serving.
 
-    :param identity: by its certificate, which expires at `certificate_expires_ms`.
-    :param ballot: what was stored last in `ballots`.
-    :param on_fatal: called where a vote cannot be stored: the process must end.
+    :param identity: the identity in its certificate, which expires at `certificate_expires_ms`.
+    :param ballot: the ballot last stored in `ballots`.
+    :param on_fatal: called if a vote cannot be stored. The process must then exit.
     """
 
     def __init__(
@@ -82,8 +82,8 @@ class HealthNode:
         folder: DataFolder,
         ballots: BallotFile,
         ballot: Ballot,
-        chronicle_file: ChronicleFile,
-        chronicle: Chronicle,
+        event_file: EventLogFile,
+        event_log: ElectionEventLog,
         on_fatal: Callable[[GridError], None],
         certificate_expires_ms: Callable[[], int] = lambda: 0,
     ) -> None:
@@ -92,21 +92,21 @@ class HealthNode:
         self._identity = identity
         self._folder = folder
         self._certificate_expires_ms = certificate_expires_ms
-        self._chronicle = chronicle
-        self._chronicle_file = chronicle_file
-        self._chronicle_lane = runtime.threads.lane("chronicle")
+        self._event_log = event_log
+        self._event_file = event_file
+        self._event_lane = runtime.threads.lane("chronicle")
         self._verdict_until = 0.0
         self._names = frozenset(peer.name for peer in settings.node.health)
         self._opinions = Opinions(self._names)
         self._opinion: Opinion | None = None
-        self._noted_term: tuple[Member, int] | None = None
-        self._deliberation = Deliberation()
+        self._recorded_term: tuple[Member, int] | None = None
+        self._damper = VerdictDamper()
         self._listener: Listener | None = None
-        self._links: dict[Link, None] = {}  # in order: every run is alike
-        self._told, self._told_at = wire.Probe(), -REPEAT_SECONDS
+        self._links: dict[Link, None] = {}  # an ordered set, to keep runs deterministic
+        self._last_sent, self._last_sent_at = wire.Probe(), -REPEAT_SECONDS
         self._council = ElectionDriver(
             runtime,
-            _Configured(self._names),
+            _FixedMembership(self._names),
             self,
             me=Member(identity.name),
             role=Role.HEALTH,
@@ -129,7 +129,7 @@ class HealthNode:
         )
         self.methods = methods_of(self)
         self._revoked = RevokedList(runtime, folder)
-        self._probing = Probing(
+        self._prober = Prober(
             runtime,
             settings.node.heads,
             hello=self._hello,
@@ -140,65 +140,67 @@ class HealthNode:
         )
         self._loop = Loop(
             runtime.clock,
-            self._turn,
+            self._tick,
             seconds=health.probe_seconds,
-            what="a turn of the health node",
+            what="the health node's tick",
         )
 
     async def start(self) -> None:
-        """Listen, elect, and probe.
+        """Start listening, join the coordinator election, and begin probing.
 
-        :raises Unavailable: where the port is taken.
+        :raises Unavailable: if the port is in use.
         """
         build = acceptor(Plane.CONTROL, self._runtime, self._hello, self)
         self._listener = await self._runtime.network.listen(self._settings.node.listen, build)
         self._council.start()
-        self._probing.start()
+        self._prober.start()
         self._loop.start()
         _log.info(
-            "{name} listens at {address}", name=self._identity.name, address=self._listener.address
+            "{name} is listening on {address}",
+            name=self._identity.name,
+            address=self._listener.address,
         )
 
     async def stop(self) -> None:
-        """Take leave of the heads and of the other health nodes."""
+        """Disconnect from the heads and the other health nodes, and shut down."""
         self._loop.stop()
         if self._listener is not None:
             await self._listener.close()
         self._council.hand_over(None)
         await self._council.stop()
-        await self._probing.stop()
+        await self._prober.stop()
         await self._revoked.stop()
         for link in list(self._links):
             link.close()
         self._folder.close()
 
     def trouble(self) -> str:
-        """Why nobody judges the heads; empty where somebody does."""
-        return "" if self._council.leader is not None else "no health node coordinates"
+        """Return why no verdicts can be issued, or "" if they can."""
+        return "" if self._council.leader is not None else "the health nodes have no coordinator"
 
     def figures(self) -> Iterator[Family]:
-        what = "Whether this health node speaks for all."
+        what = "Whether this health node is the coordinator."
         yield sample("filegrid_own_coordinates", what, self.coordinates)
 
     async def renew(self, request: Renew) -> Renewed:
-        """Have a head sign the next certificate of this node."""
+        """Ask the heads to renew this node's certificate."""
         return await ask_heads(self._runtime, self._settings.node.heads, self._hello(), request)
 
     @property
     def coordinates(self) -> bool:
-        """Whether this node gives the verdicts now."""
+        """Whether this node is the coordinator, which issues the verdicts."""
         return self._council.may_serve()
 
     @property
     def events(self) -> list[wire.Event]:
-        return self._chronicle.events
+        return self._event_log.events
 
     def link_up(self, link: Link) -> None:
         if link.peer.role is Role.HEALTH and link.peer.name not in self._names:
             raise NotPermitted(
-                "this health node is not one of those that are configured",
+                "this health node is not in the configured list",
                 link.peer.name,
-                advice="name it in node.health of every head and health node",
+                advice="add it to node.health on every head and health node",
             )
         self._links[link] = None
 
@@ -212,47 +214,47 @@ class HealthNode:
             boot_count=self._folder.boot_count,
         )
 
-    # Its part among the health nodes, as the council tells it.
+    # Callbacks from the election driver.
 
     def lead(self, epoch: int) -> None:
-        self._note(wire.Event.KIND_COORDINATOR, self._identity.name, epoch)
+        self._record(wire.Event.KIND_COORDINATOR, self._identity.name, epoch)
 
     def step_down(self, epoch: int, reason: str) -> None:
         pass
 
     def follow(self, leader: Member, epoch: int) -> None:
-        self._note(wire.Event.KIND_COORDINATOR, leader.name, epoch)
+        self._record(wire.Event.KIND_COORDINATOR, leader.name, epoch)
 
     def hand_over_to(self, target: Member) -> None:
         self._council.hand_over(target)
 
-    # By itself.
+    # Periodic work.
 
-    def _turn(self) -> None:
+    def _tick(self) -> None:
         now = self._runtime.clock.seconds()
         self._opinion = self._judge.judge(now)
         self._opinions.hold(self._identity.name, self._opinion, now)
-        if self._judge.term is not None and self._judge.term != self._noted_term:
-            self._noted_term = leader, epoch = self._judge.term
-            self._note(wire.Event.KIND_ELECTION, leader.name, epoch)
-        self._deliberate(now)
+        if self._judge.term is not None and self._judge.term != self._recorded_term:
+            self._recorded_term = leader, epoch = self._judge.term
+            self._record(wire.Event.KIND_ELECTION, leader.name, epoch)
+        self._issue_due_verdict(now)
         probe = self._probe()
-        self._probing.turn(probe, self._noted_term[0] if self._noted_term else None)
-        self._tell(probe, now)
+        self._prober.turn(probe, self._recorded_term[0] if self._recorded_term else None)
+        self._broadcast(probe, now)
 
-    def _tell(self, news: wire.Probe, now: float) -> None:
-        """The other health nodes hear what is new at once, and else now and then."""
-        if news != self._told or now - self._told_at >= REPEAT_SECONDS:
-            self._told, self._told_at = news, now
+    def _broadcast(self, news: wire.Probe, now: float) -> None:
+        """Send this node's opinion to its peers when it changes, and periodically otherwise."""
+        if news != self._last_sent or now - self._last_sent_at >= REPEAT_SECONDS:
+            self._last_sent, self._last_sent_at = news, now
             self._council.tell(news)
 
-    def _deliberate(self, now: float) -> None:
-        if self.coordinates and self._noted_term is not None:
-            verdict = self._deliberation.decide(self._opinions, self._noted_term[1], now)
+    def _issue_due_verdict(self, now: float) -> None:
+        if self.coordinates and self._recorded_term is not None:
+            verdict = self._damper.decide(self._opinions, self._recorded_term[1], now)
             if verdict is not None:
-                self._give(verdict)
+                self._issue(verdict)
 
-    def _give(self, verdict: Verdict) -> None:
+    def _issue(self, verdict: Verdict) -> None:
         given = self._event(wire.Event.KIND_VERDICT, verdict.leader.name, verdict.epoch)
         given.incarnation = verdict.leader.incarnation
         for name, text in verdict.evidence.items():
@@ -263,12 +265,12 @@ class HealthNode:
         return wire.Probe(
             opinion=self._opinion.to_wire() if self._opinion is not None else None,
             coordinates=self.coordinates,
-            verdict=self._chronicle.last_verdict,
+            verdict=self._event_log.last_verdict,
             verdict_stands=self._runtime.clock.seconds() < self._verdict_until,
             certificate_expires_ms=self._certificate_expires_ms(),
         )
 
-    # What it is told and asked.
+    # Request handlers.
 
     @answers(HEALTH_NODES, ElectionMessage)
     async def _elect(self, caller: Caller, request: ElectionMessage) -> frame_pb2.Done:
@@ -276,7 +278,7 @@ class HealthNode:
 
     @answers(HEALTH_NODES, wire.Probe)
     async def _take_probe(self, caller: Caller, request: wire.Probe) -> frame_pb2.Done:
-        """Another health node says what it holds of the leader."""
+        """Record another health node's opinion of the leader, and its latest verdict."""
         opinion = Opinion.from_wire(request.opinion) if request.HasField("opinion") else None
         self._opinions.hold(caller.peer.name, opinion, self._runtime.clock.seconds())
         if request.HasField("verdict"):
@@ -285,25 +287,25 @@ class HealthNode:
 
     @answers(HEADS, wire.GetEvents)
     async def _get_events(self, caller: Caller, request: Message) -> wire.Events:
-        return wire.Events(events=self._chronicle.events)
+        return wire.Events(events=self._event_log.events)
 
-    # What it keeps.
+    # The event log.
 
     def _event(self, kind: wire.Event.Kind.ValueType, node: str, epoch: int) -> wire.Event:
         at_ms = round(self._runtime.wall_seconds() * 1000)
         return wire.Event(kind=kind, node=node, epoch=epoch, at_ms=at_ms)
 
-    def _note(self, kind: wire.Event.Kind.ValueType, node: str, epoch: int) -> None:
+    def _record(self, kind: wire.Event.Kind.ValueType, node: str, epoch: int) -> None:
         self._keep(self._event(kind, node, epoch))
 
     def _learn(self, verdict: wire.Event, *, stands: bool) -> None:
-        """A verdict was given, here or elsewhere."""
+        """Record a verdict from this node or another coordinator."""
         if not self._keep(verdict):
             return
         now = self._runtime.clock.seconds()
-        self._deliberation.given(verdict.node, now)
+        self._damper.given(verdict.node, now)
         if stands:
-            self._verdict_until = now + STANDS_SECONDS
+            self._verdict_until = now + VERDICT_SECONDS
         _log.warn(
             "verdict: {node} is unfit to lead epoch {epoch}: {evidence}",
             node=verdict.node,
@@ -312,25 +314,25 @@ class HealthNode:
         )
 
     def _keep(self, event: wire.Event) -> bool:
-        """Whether it is new; then it is stored, soon."""
-        if not self._chronicle.add(event):
+        """Add an event and store it in the background. Return False if it is a duplicate."""
+        if not self._event_log.add(event):
             return False
-        storing = self._chronicle_lane.run(self._chronicle_file.write, [*self._chronicle.events])
+        storing = self._event_lane.run(self._event_file.write, [*self._event_log.events])
         storing.addErrback(self._not_stored)
         return True
 
     def _not_stored(self, failure: Failure) -> None:
-        """The others keep it too, and nothing rests on it."""
-        _log.error("an event is not kept: {reason}", reason=failure.value)
+        """Log a failed write. It is harmless, since the other health nodes keep the event too."""
+        _log.error("could not store an event: {reason}", reason=failure.value)
 
 
 def first_ballot(runtime: Runtime) -> Ballot:
-    """Of a health node that has none stored: above every epoch in which it can have voted.
+    """Return a ballot for a node that has none stored, above any epoch it may have voted in.
 
-    It may be one whose disk was wiped, and it must not vote twice in one epoch. No election takes
-    less than a second, so the seconds since 1970 are ahead of all epochs. Where the wall clock was
-    set back two may coordinate for a while: both give verdicts, and no head heeds one without the
-    opinions of a majority.
+    The node's disk may have been wiped, and it must not vote twice in one epoch. An election takes
+    at least a second, so Unix time in seconds exceeds every epoch. If the wall clock was set back,
+    two nodes may coordinate for a while. That is safe, because a head acts on a verdict only if it
+    has seen a majority of opinions.
     """
     return Ballot(epoch=int(runtime.wall_seconds()))
 
@@ -343,17 +345,17 @@ def open_health_node(
     on_fatal: Callable[[GridError], None],
     certificate_expires_ms: Callable[[], int] = lambda: 0,
 ) -> HealthNode:
-    """Open a health node's data folder and what is in it. Blocks.
+    """Open a health node's data folder and return the node. This call blocks.
 
-    A missing folder is made: an empty health node can do no harm.
+    A missing folder is created, which is safe because an empty health node can do no harm.
 
-    :raises GridError: one line: what is wrong with the folder or the settings, and what mends it.
+    :raises GridError: if the folder or the settings are unusable, with a one-line reason and fix.
     """
     if identity.name not in {peer.name for peer in settings.node.health}:
         raise InvalidRequest(
-            "this health node is not one of those that are configured",
+            "this health node is not in the configured list",
             "node.health",
-            advice=f"name it: {identity.name}={settings.address}",
+            advice=f"add {identity.name}={settings.address}",
         )
     folder = DataFolder.open(
         runtime.disk,
@@ -367,7 +369,7 @@ def open_health_node(
     if not ballot.epoch:
         ballot = first_ballot(runtime)
         ballots.write(ballot)
-    events = ChronicleFile(runtime.disk, folder.within("events"))
+    events = EventLogFile(runtime.disk, folder.within("events"))
     return HealthNode(
         runtime,
         settings,
@@ -375,8 +377,8 @@ def open_health_node(
         folder=folder,
         ballots=ballots,
         ballot=ballot,
-        chronicle_file=events,
-        chronicle=Chronicle(events.read(), most=MAX_EVENTS),
+        event_file=events,
+        event_log=ElectionEventLog(events.read(), most=MAX_EVENTS),
         on_fatal=on_fatal,
         certificate_expires_ms=certificate_expires_ms,
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.election.event_log import Chronicle
+from filegrid.election.event_log import ElectionEventLog
 from filegrid.protocol.wire.health_pb2 import Event
 
 
@@ -19,7 +19,7 @@ def verdict(epoch: int, at_ms: int) -> Event:
 class Chronicles(SynchronousTestCase):
     def test_once(self) -> None:
         """An election that two have noted is one event, a second verdict in an epoch another."""
-        chronicle = Chronicle(most=10)
+        chronicle = ElectionEventLog(most=10)
         self.assertTrue(chronicle.add(election(1, 1000)))
         self.assertFalse(chronicle.add(election(1, 1100)))
         self.assertTrue(chronicle.add(verdict(1, 2000)))
@@ -29,11 +29,13 @@ class Chronicles(SynchronousTestCase):
 
     def test_order_and_bound(self) -> None:
         """The oldest comes first, and goes first."""
-        chronicle = Chronicle((election(n, 1000 * n) for n in (3, 1, 2, 5, 4)), most=3)
+        chronicle = ElectionEventLog((election(n, 1000 * n) for n in (3, 1, 2, 5, 4)), most=3)
         self.assertEqual([one.epoch for one in chronicle.events], [3, 4, 5])
 
     def test_last_verdict(self) -> None:
         """The newest verdict is known, in whatever order they came."""
-        chronicle = Chronicle([verdict(2, 2000), election(3, 3000), verdict(1, 1000)], most=10)
+        chronicle = ElectionEventLog(
+            [verdict(2, 2000), election(3, 3000), verdict(1, 1000)], most=10
+        )
         self.assertEqual(chronicle.last_verdict, verdict(2, 2000))
-        self.assertIsNone(Chronicle(most=3).last_verdict)
+        self.assertIsNone(ElectionEventLog(most=3).last_verdict)

@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.election.lease import Abstention, Hold, Timing
+from filegrid.election.lease import Abstention, LeaderLease, Timing
 from filegrid.election.quorum import Member, Membership
 
 A, B, C, D, E = (Member(name, b"1") for name in "abcde")
@@ -47,7 +47,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_counts_from_sending(self) -> None:
         """A grant is worth one lease from when its renewal was sent, however late it comes (R5)."""
-        hold = Hold(TIMING, 100.0)
+        hold = LeaderLease(TIMING, 100.0)
         first = hold.renew(100.0)
         hold.granted(B, first)
         self.assertEqual(hold.until(A, FIVE), -math.inf)
@@ -56,7 +56,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_least_of_the_majority(self) -> None:
         """The lease ends with the oldest grant that a majority needs."""
-        hold = Hold(TIMING, 0.0)
+        hold = LeaderLease(TIMING, 0.0)
         numbers = [hold.renew(at) for at in (0.0, 1.0, 2.0)]
         for member, number in zip((B, C, D), numbers, strict=True):
             hold.granted(member, number)
@@ -68,7 +68,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_forgets(self) -> None:
         """Grants of renewals older than a lease, or never sent, are worth nothing."""
-        hold = Hold(TIMING, 0.0)
+        hold = LeaderLease(TIMING, 0.0)
         old = hold.renew(0.0)
         hold.renew(8.0)
         for number in (old, 77):
@@ -78,7 +78,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_set_differently(self) -> None:
         """A leader counts no longer than its grantors abstain, however it is set itself (R5)."""
-        hold = Hold(TIMING, 0.0)
+        hold = LeaderLease(TIMING, 0.0)
         late, early = hold.renew(0.0), hold.renew(2.0)
         hold.granted(B, early, 4.0)
         self.assertEqual(hold.renew_at, 3.0)  # four times within the shorter lease
@@ -91,7 +91,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_lapse(self) -> None:
         """A new leader has one lease's time for its first majority, then what that granted it."""
-        hold = Hold(TIMING, 10.0)
+        hold = LeaderLease(TIMING, 10.0)
         self.assertEqual(hold.lapses_at(A, FIVE), 18.0)
         number = hold.renew(12.0)
         hold.granted(B, number)
@@ -100,7 +100,7 @@ class HoldTests(SynchronousTestCase):
 
     def test_alone(self) -> None:
         """A single voter needs nobody's grant."""
-        self.assertEqual(Hold(TIMING, 0.0).until(A, Membership(frozenset((A,)))), math.inf)
+        self.assertEqual(LeaderLease(TIMING, 0.0).until(A, Membership(frozenset((A,)))), math.inf)
 
 
 class AbstentionTests(SynchronousTestCase):
@@ -145,7 +145,7 @@ class AbstentionTests(SynchronousTestCase):
         """Within the bound on rates no grantor is free before its leader's count has ended."""
         timing = Timing(lease_seconds=lease, clock_rate_bound=bound)
         leader_clock, grantor_clock = (1 + r * (bound - 1) for r in (leader_rate, grantor_rate))
-        hold = Hold(timing, 0.0)
+        hold = LeaderLease(timing, 0.0)
         hold.granted(B, hold.renew(0.0))
         ended_at = hold.until(A, Membership(frozenset((A, B, C)))) / leader_clock
         abstention = Abstention(timing, -1000.0)

@@ -5,12 +5,12 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.election.preference import (
-    CALM_SECONDS,
-    MAX_CALM_SECONDS,
-    REMEMBERED_SECONDS,
+    LOSS_WINDOW_SECONDS,
+    MAX_STABLE_SECONDS,
+    STABLE_SECONDS,
     Preference,
-    calm_seconds,
     losses,
+    stable_seconds,
 )
 
 
@@ -33,7 +33,7 @@ class Calm(SynchronousTestCase):
     def test_damped(self) -> None:
         """Each loss of the lead doubles the wait, up to a bound."""
         self.assertEqual(self.asked(lost=3, seconds=100), [40, 80])
-        self.assertEqual(calm_seconds(10**6), MAX_CALM_SECONDS)
+        self.assertEqual(stable_seconds(10**6), MAX_STABLE_SECONDS)
 
     def test_interrupted(self) -> None:
         """One that follows only now and then never asks."""
@@ -52,5 +52,5 @@ class Losses(SynchronousTestCase):
     def test_forgotten(self) -> None:
         """After some hours it counts no more, and the longest calm is over before that."""
         elections = [("a", 1.0), ("b", 2.0)]
-        self.assertEqual(losses(elections, "a", 3.0 + REMEMBERED_SECONDS), 0)
-        self.assertGreater(REMEMBERED_SECONDS, MAX_CALM_SECONDS + CALM_SECONDS)
+        self.assertEqual(losses(elections, "a", 3.0 + LOSS_WINDOW_SECONDS), 0)
+        self.assertGreater(LOSS_WINDOW_SECONDS, MAX_STABLE_SECONDS + STABLE_SECONDS)

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.election.opinion import Opinion, Opinions
 from filegrid.election.quorum import Member
-from filegrid.health.damping import CALM_SECONDS, QUIET_SECONDS, Deliberation, Verdict
+from filegrid.health.damping import CALM_SECONDS, QUIET_SECONDS, Verdict, VerdictDamper
 
 NAMES = ("health-1", "health-2", "health-3")
 A, B = Member("head-1", b"i"), Member("head-2", b"i")
@@ -16,7 +16,7 @@ class DeliberationCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 50.0
         self.opinions = Opinions(NAMES)
-        self.deliberation = Deliberation()
+        self.deliberation = VerdictDamper()
 
     def turn(self, leader: Member, epoch: int, *against: str) -> Verdict | None:
         """A fifth of a second later these find the leader unfit, and the others fit."""

@@ -8,7 +8,7 @@ import random
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.errors import DiskFailed
-from filegrid.health.event_log_file import ChronicleFile
+from filegrid.health.event_log_file import EventLogFile
 from filegrid.protocol.wire.health_pb2 import Event, Evidence
 from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import read_file, replace_file
@@ -30,7 +30,7 @@ class Files(SynchronousTestCase):
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.make_folders("/data")
-        self.file = ChronicleFile(self.disk, "/data/events")
+        self.file = EventLogFile(self.disk, "/data/events")
 
     def test_kept(self) -> None:
         """What was written is read again, also after a loss of power; at first there is nothing."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.election.opinion import Opinion
 from filegrid.election.quorum import Member
-from filegrid.health.judge import FORGOTTEN_SECONDS, SETTLE_SECONDS, Answer, Judge
+from filegrid.health.judge import FORGOTTEN_SECONDS, STARTUP_GRACE_SECONDS, Judge, ProbeResponse
 
 TURN = 0.2
 SILENT = 0.7
@@ -32,7 +32,7 @@ class Heads:
             now=self.now,
         )
         self.answers = {
-            member: Answer(
+            member: ProbeResponse(
                 member=member, leader=A, epoch=5, serves=member == A, last_index=7, applied_index=7
             )
             for member in (A, B, C)[:heads]
@@ -132,7 +132,7 @@ class Silence(JudgeCase):
     def test_judge_started(self) -> None:
         """A judge that just started gives links their time to come up."""
         heads = Heads()
-        turns = round(SETTLE_SECONDS / TURN)
+        turns = round(STARTUP_GRACE_SECONDS / TURN)
         self.assertFit(heads.turns(turns, silent=(A,)))
         self.assertUnfit(heads.turns(5, silent=(A,)), "no answer")
 

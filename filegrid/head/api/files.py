@@ -13,7 +13,7 @@ from filegrid.config.settings import GridSettings
 from filegrid.errors import Busy, GridError, InvalidRequest, from_fault, to_fault
 from filegrid.head.api.caller import asker_of, require_session
 from filegrid.head.api.frame_limit import truncate_to_frame
-from filegrid.head.api.manifests import MAX_PLACED, Manifests
+from filegrid.head.api.manifests import MAX_PLACED, ManifestHandlers
 from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.inline.flusher import InlineFlusher
 from filegrid.head.servers.fleet import Fleet
@@ -66,7 +66,7 @@ class FileHandlers:
         collector: GarbageCollector,
         propose: Callable[[Sequence[journal.Entry]], Awaitable[list[journal.Outcome | GridError]]],
         status: Callable[[], head_pb2.Status],
-        manifests: Manifests,
+        manifests: ManifestHandlers,
         flusher: InlineFlusher,
         level: Callable[[], int],
     ) -> None:

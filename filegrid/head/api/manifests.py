@@ -1,4 +1,4 @@
-"""Where the bytes of files are, for clients that read them; those of short ones, too."""
+"""Serve manifests, which give readers the locations of a file's chunks or its inline data."""
 
 from __future__ import annotations
 
@@ -23,25 +23,27 @@ from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
 
 MAX_PLACED = 1024
-"""Chunks in one page of a manifest."""
+"""The maximum number of chunks per manifest page."""
 
 MAX_OPENED = 64
-"""Files in one call, a few milliseconds of this head's time."""
+"""The maximum number of files opened per call, which takes the head a few milliseconds."""
 
 MAX_DATA_BYTES = 1024 * 1024
-"""Of contents in one answer; what comes above that is asked for by itself."""
+"""The budget for inline data in one response. The client requests the remaining files
+separately.
+"""
 
-JOINED_SECONDS = 1.0
-"""After so long it is worth asking again whether a chunk has been made whole."""
+MERGE_RETRY_SECONDS = 1.0
+"""The retry delay for a client that is waiting for extents to be merged."""
 
-SETTLED_SECONDS = 0.1
-"""Likewise, whether a short one is on chunk servers."""
+FLUSH_RETRY_SECONDS = 0.1
+"""The retry delay for a client that is waiting for inline data to be flushed."""
 
-_Asked: TypeAlias = wire.Manifest | wire.OpenFile | wire.List
+_Request: TypeAlias = wire.Manifest | wire.OpenFile | wire.List
 
 
-class Manifests:
-    """The requests."""
+class ManifestHandlers:
+    """Handles requests that open files and read their manifests."""
 
     def __init__(
         self,
@@ -67,7 +69,7 @@ class Manifests:
     @answers(CLIENTS, wire.Manifest)
     async def _manifest(self, caller: Caller, request: wire.Manifest) -> wire.ManifestPage:
         seen, page = self._view.seen_by(asker_of(caller)), wire.ManifestPage()
-        self._show(seen, caller, page, request, request.content_id, request.first_index)
+        self._fill_or_defer(seen, caller, page, request, request.content_id, request.first_index)
         return page
 
     @answers(CLIENTS, wire.OpenFile)
@@ -102,21 +104,23 @@ class Manifests:
         opened: wire.OpenedFile,
         node: Node | None = None,
     ) -> None:
-        """:param opened: to be filled in: another message would cost a copy.
-        :param node: what has the path, where that is known and its contents may come along; it
-            may be a link.
+        """Open a file and add the first page of its manifest.
+
+        :param opened: the message to fill in, which avoids a copy.
+        :param node: the node at the path, if it is already known and the client accepts inline
+            data. It may be a symbolic link.
         """
         if node is None and request.takes_data:
             node = seen.opened(request.path)
         if node is None or not self._inline_cache.fill(opened.page, node.content_id):
-            with self._view.moment():  # or its chunks might be gone before they are looked up
+            with self._view.moment():  # one snapshot, so that the file still has its chunks
                 node = seen.opened(request.path)
                 if node.kind != NODE_KIND_FOLDER:
-                    self._show(seen, caller, opened.page, request, node.content_id, 0)
+                    self._fill_or_defer(seen, caller, opened.page, request, node.content_id, 0)
         opened.node.CopyFrom(node)
         opened.takes_parts = self._level() >= Level.PARTS and self._wholes.takes_parts(node.path)
 
-    def _show(
+    def _fill_or_defer(
         self,
         seen: AuthorizedView,
         caller: Caller,
@@ -125,21 +129,27 @@ class Manifests:
         content_id: bytes,
         first_index: int,
     ) -> None:
-        """:raises Busy: where who asks could not read it as it is now, and has to wait."""
+        """Fill in a manifest page, or raise Busy if the client must wait for a flush or merge."""
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
-        lacks = self._fill(seen, caller, page, request, content_id, first_index, limit)
-        if lacks == "chunks":
+        pending = self._fill(seen, caller, page, request, content_id, first_index, limit)
+        if pending == "chunks":
             self._flusher.prioritize(content_id)
-            raise Busy("it is on its way to chunk servers", retry_after_seconds=SETTLED_SECONDS)
-        if lacks == "wholes":
+            raise Busy(
+                "the file's inline data is being flushed to the chunk servers",
+                retry_after_seconds=FLUSH_RETRY_SECONDS,
+            )
+        if pending == "wholes":
             self._wholes.need(content_id)
-            raise Busy("its chunks are being made whole", retry_after_seconds=JOINED_SECONDS)
+            raise Busy(
+                "the file's extents are being merged so that this client can read it",
+                retry_after_seconds=MERGE_RETRY_SECONDS,
+            )
 
     def add_pages(
         self, caller: Caller, seen: AuthorizedView, request: wire.List, listing: wire.Listing
     ) -> None:
-        """Say of each file of one chunk where that is, as far as there is room for it."""
-        # Very long paths leave less room.
+        """Add the manifest of each single-chunk file to a listing, while the response has space."""
+        # Very long paths leave less space.
         size = max(0, listing.ByteSize() + MAX_DATA_BYTES - MAX_LIST_BYTES)
         for node in listing.nodes:
             page = listing.pages.add()
@@ -152,12 +162,15 @@ class Manifests:
         seen: AuthorizedView,
         caller: Caller,
         page: wire.ManifestPage,
-        request: _Asked,
+        request: _Request,
         content_id: bytes,
         first_index: int,
         limit: int,
     ) -> str:
-        """What is lacking before it can be said to who asks; empty where it is said."""
+        """Fill in a manifest page and return "", or return the step that must happen first.
+
+        That step is "flush" for inline data, or "merge" for extents that the client cannot read.
+        """
         is_opened = request.takes_data and not isinstance(request, wire.Manifest)
         if is_opened and self._inline_cache.fill(page, content_id):
             return ""
@@ -169,7 +182,7 @@ class Manifests:
                 for index, chunk in enumerate(chunks, first_index)
                 if chunk.layout is ChunkLayout.INLINE
             }
-        was_flushed = None in contents.values()  # while we looked, by the thread that applies
+        was_flushed = None in contents.values()  # by the apply thread, during this read
         if was_flushed or (contents and not request.takes_data):
             return "chunks"
         if not request.knows_parts and any(chunk.layout is ChunkLayout.EXTENTS for chunk in chunks):
@@ -194,7 +207,7 @@ class Manifests:
         return ""
 
     def replicas(self, chunk: Chunk) -> list[wire.Replica]:
-        """Every replica that is known of, the good ones first."""
+        """Return all known replicas of a chunk, the good ones first."""
         found = [
             wire.Replica(
                 server=name,

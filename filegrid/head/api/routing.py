@@ -15,7 +15,7 @@ from filegrid.head.api.enrollment import EnrollmentHandlers
 from filegrid.head.api.failure_reports import FailureReportHandlers
 from filegrid.head.api.files import FileHandlers
 from filegrid.head.api.listings import ListingHandlers
-from filegrid.head.api.manifests import Manifests
+from filegrid.head.api.manifests import ManifestHandlers
 from filegrid.head.api.operations import OperatorHandlers
 from filegrid.head.api.permissions import GrantHandlers
 from filegrid.head.api.shares import ShareHandlers
@@ -27,7 +27,7 @@ from filegrid.net.rpc.calls import Caller, Handler, Method, answered_by, methods
 from filegrid.runtime import Runtime
 
 LEADER_HANDLERS = (
-    Manifests,
+    ManifestHandlers,
     FileHandlers,
     AllocationHandlers,
     FailureReportHandlers,

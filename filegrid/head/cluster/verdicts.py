@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from twisted.logger import Logger
 
-from filegrid.election.event_log import Chronicle
+from filegrid.election.event_log import ElectionEventLog
 from filegrid.election.events import Suspect
 from filegrid.election.opinion import FRESH_SECONDS, Opinion, Opinions
 from filegrid.election.quorum import Member
@@ -60,7 +60,7 @@ class HealthVerdicts:
         self._probed = probed
         self._opinions = Opinions(self._peers)
         self._health_nodes: dict[str, _HealthNode] = {}
-        self._verdicts = Chronicle(most=MAX_VERDICTS)
+        self._verdicts = ElectionEventLog(most=MAX_VERDICTS)
         self._acted_on: tuple[Member, int, int] | None = None
 
     # Probes from the health nodes.
@@ -161,7 +161,7 @@ class HealthVerdicts:
         # Each node timestamps an election when it notices it, so the earliest is the most accurate.
         merged.sort(key=lambda one: one.at_ms)
         return wire.Events(
-            events=Chronicle(merged, most=MAX_EVENTS).events,
+            events=ElectionEventLog(merged, most=MAX_EVENTS).events,
             incomplete=len(responses) < len(self._peers),
         )
 

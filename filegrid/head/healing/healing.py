@@ -9,8 +9,8 @@ from filegrid.head.healing.drain import Drainer
 from filegrid.head.healing.forecast import Forecaster
 from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.healing.pruner import Pruner
-from filegrid.head.healing.re_replication import Repair
-from filegrid.head.healing.rebalancer import Balance
+from filegrid.head.healing.re_replication import Repairer
+from filegrid.head.healing.rebalancer import Rebalancer
 from filegrid.head.plurals import plural
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reachability import ReachabilityMonitor
@@ -46,11 +46,11 @@ class Healing:
         tell: RecordEvent,
     ) -> None:
         mib_per_second = settings.repair.mib_per_second
-        self.repair = Repair(
+        self.repair = Repairer(
             runtime, fleet, namespace, reach, ends=ends, mib_per_second=mib_per_second
         )
         self.pruning = Pruner(runtime, fleet, self.repair.work)
-        self.balance = Balance(
+        self.balance = Rebalancer(
             runtime,
             fleet,
             namespace,

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.healing.replication_plan import Work
+from filegrid.head.healing.replication_plan import RepairBudget
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
@@ -67,7 +67,7 @@ class Pruner(Worker):
         self,
         runtime: Runtime,
         fleet: Fleet,
-        work: Mapping[str, Work],
+        work: Mapping[str, RepairBudget],
     ) -> None:
         self._runtime = runtime
         self._roster = fleet.roster

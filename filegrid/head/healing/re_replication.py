@@ -1,4 +1,4 @@
-"""Re-replication: the orders that carry out the plan."""
+"""Re-replication: order chunk servers to make the copies that the repair plan chooses."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from itertools import chain, takewhile
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.healing.replication_plan import Copy, Work, plan
+from filegrid.head.healing.replication_plan import PlannedCopy, RepairBudget, plan
 from filegrid.head.servers.deficits import Deficit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
@@ -25,27 +25,30 @@ from filegrid.runtime import Runtime
 
 COPIES_PER_ORDER = 256
 ORDER_BYTES = 128 * 1024 * 1024
-"""In one order, the last chunk whole; with it, a lost answer costs some seconds of work."""
+"""The size at which an order is closed after its current chunk. A lost response then wastes only a
+few seconds of work.
+"""
 
 COPY_SECONDS = 120.0
-"""For one order, beyond what the limit takes; a server that takes longer is asked again, or another
-one is."""
+"""The timeout of an order, on top of the time that the bandwidth limit requires. After it, the
+copies are retried on the same or another server.
+"""
 
 BURST_SECONDS = 1.0
-"""What was not spent is kept for so long."""
+"""How many seconds of unused bandwidth a server may accumulate."""
 
 _MIB = 1024 * 1024
 
 _log = Logger()
 
 
-class Repair(Worker):
-    """Gives the orders of the plan, turn after turn.
+class Repairer(Worker):
+    """Plans copies on each tick, and sends the orders to the chunk servers.
 
-    :param ends: asked what orders failed with: they read the state.
-    :param mib_per_second: that each chunk server may read or write for repair; 0 is no limit.
-    :ivar running: the copies that are under way, by chunk, with their targets.
-    :ivar work: what every live server has to do, and may do yet.
+    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
+    :param mib_per_second: each server's read and write limit for repair; 0 means no limit.
+    :ivar running: the target server of each copy in flight, by chunk.
+    :ivar work: the outstanding copies and remaining budget of each live server.
     """
 
     def __init__(
@@ -59,57 +62,57 @@ class Repair(Worker):
         mib_per_second: float,
     ) -> None:
         self.running: dict[ChunkId, str] = {}
-        self.work: dict[str, Work] = {}
+        self.work: dict[str, RepairBudget] = {}
         self._runtime = runtime
         self._roster = fleet.roster
         self._capacity = fleet.capacity
         self._redundancy = fleet.redundancy
-        self._restraint = fleet.restraint
+        self._repair_delay = fleet.restraint
         self._namespace = namespace
         self._reach = reach
         self._bytes_per_second = mib_per_second * _MIB or math.inf
-        self._allowed_at = runtime.clock.seconds()
-        self._orders = Tasks("a repair order", ends)
+        self._refilled_at = runtime.clock.seconds()
+        self._orders = Tasks("re-replicating chunks", ends)
 
     async def stop(self) -> None:
         await self._orders.stop()
 
     @property
     def bytes_per_second(self) -> float:
-        """What all live servers together may copy."""
+        """The combined repair bandwidth limit of all writable servers."""
         return self._bytes_per_second * max(1, len(self._capacity.candidates()))
 
     @property
     def waits_for(self) -> str:
-        """Why it holds back; empty where it does not."""
+        """The reason why repair is delayed, or "" if it is not."""
         now = self._runtime.clock.seconds()
-        seconds = self._restraint.seconds_left(now)
+        seconds = self._repair_delay.seconds_left(now)
         if seconds:
-            names = self._restraint.vanished
+            names = self._repair_delay.vanished
             return (
-                f"{len(names)} servers vanished together ({', '.join(names[:5])}): but for chunks"
-                f" on their last replica, repair waits {seconds:.0f} s for them, or for 'filegrid"
-                " repair --now'"
+                f"{len(names)} servers vanished together ({', '.join(names[:5])}), so only "
+                f"chunks on their last replica are repaired for the next {seconds:.0f} s; run "
+                "'filegrid repair --now' to repair all chunks now"
             )
         if not self._roster.accounted:
-            return "some servers have not reported yet"
+            return "some chunk servers have not reported yet"
         return ""
 
     def tick(self) -> None:
-        """Order what can be ordered now; nothing before all servers have spoken (R18)."""
+        """Order the copies that are due, but only after all servers have reported (R18)."""
         redundancy = self._redundancy
         deficits, moves, together = redundancy.deficits, redundancy.moves, redundancy.together
         now = self._runtime.clock.seconds()
         live = {
             server.name for server in self._roster if self._roster.state(server.name) is State.LIVE
         }
-        self._allow(live, now)
+        self._refill_budgets(live, now)
         if not self._roster.accounted or not (deficits or moves or together):
             return
         needs: Iterable[Deficit] = chain.from_iterable(
             kind.by_urgency() for kind in (deficits, moves, together)
         )
-        if self._restraint.seconds_left(now):
+        if self._repair_delay.seconds_left(now):
             needs = takewhile(lambda need: len(need.sources) <= 1, deficits.by_urgency())
         found = plan(
             needs,
@@ -127,9 +130,9 @@ class Repair(Worker):
             self._postpone(chunk_id, now)
         self.begin(found.copies, planned=True)
 
-    def _allow(self, live: Iterable[str], now: float) -> None:
-        """Give everybody what the time since the last turn is worth."""
-        seconds, self._allowed_at = now - self._allowed_at, now
+    def _refill_budgets(self, live: Iterable[str], now: float) -> None:
+        """Refill each live server's bandwidth budget for the time since the last tick."""
+        seconds, self._refilled_at = now - self._refilled_at, now
         gained = self._bytes_per_second * max(seconds, 1e-6)
         most = self._bytes_per_second * BURST_SECONDS
         for name in live:
@@ -140,16 +143,16 @@ class Repair(Worker):
             if not self.work[name].copies:
                 del self.work[name]
 
-    def _work_of(self, name: str) -> Work:
-        """Of one, too, that has come since the last turn."""
-        return self.work.setdefault(name, Work())
+    def _work_of(self, name: str) -> RepairBudget:
+        """Return a server's budget, creating it if the server has joined since the last tick."""
+        return self.work.setdefault(name, RepairBudget())
 
-    def begin(self, copies: Iterable[Copy], *, planned: bool = False) -> None:
-        """Order copies.
+    def begin(self, copies: Iterable[PlannedCopy], *, planned: bool = False) -> None:
+        """Send the orders for these copies.
 
-        :param planned: the plan has counted them already.
+        :param planned: whether the plan has already charged them to the servers' budgets.
         """
-        by_target: defaultdict[str, list[Copy]] = defaultdict(list)
+        by_target: defaultdict[str, list[PlannedCopy]] = defaultdict(list)
         for copy in copies:
             self.running[copy.deficit.record.chunk.id] = copy.target
             by_target[copy.target].append(copy)
@@ -160,7 +163,7 @@ class Repair(Worker):
             for batch in _batches(theirs):
                 self._orders.begin(self._order(self._roster[target], batch))
 
-    async def _order(self, server: ServerRecord, copies: list[Copy]) -> None:
+    async def _order(self, server: ServerRecord, copies: list[PlannedCopy]) -> None:
         failed = {copy.deficit.record.chunk.id for copy in copies}
         try:
             if server.link is None:
@@ -168,7 +171,7 @@ class Repair(Worker):
             request = wire.CopyChunks(
                 order=self._roster.order(server), copies=[self._to_wire(copy) for copy in copies]
             )
-            # What was ordered before comes first, all at the pace of the server.
+            # Earlier orders run first, and all are throttled by the server.
             queued_seconds = self.work[server.name].outstanding_bytes / self._bytes_per_second
             answer = await server.link.call(
                 request, wire.Copied, timeout_seconds=COPY_SECONDS + queued_seconds
@@ -179,25 +182,25 @@ class Repair(Worker):
                 self._reach.heard(who, server.name, what, via=server.name)
             for failure in answer.failures:
                 _log.warn(
-                    "{server} could not copy {chunk}: {reason}",
+                    "{server} could not copy chunk {chunk}: {reason}",
                     server=server.name,
                     chunk=failure.chunk_id.hex(),
                     reason=failure.fault.what,
                 )
         except GridError as error:
-            _log.warn("{server} did not copy: {error}", server=server.name, error=error)
+            _log.warn("a copy order to {server} failed: {error}", server=server.name, error=error)
         finally:
-            # The new replica counts once the server reports it; a failure is tried again after the
-            # settling time, perhaps elsewhere.
+            # A new replica counts once its server reports it. A failed copy is retried after a
+            # delay, possibly on another server.
             self._ended(server.name, copies, failed)
 
-    def _ended(self, target: str, copies: list[Copy], failed: set[ChunkId]) -> None:
+    def _ended(self, target: str, copies: list[PlannedCopy], failed: set[ChunkId]) -> None:
         work = self.work[target]
         for copy in copies:
             chunk_id = copy.deficit.record.chunk.id
             work.written(copy.deficit)
             self.running.pop(chunk_id, None)
-            # One that was made may not have been reported yet: that is no reason to make another.
+            # Postpone successful copies too, since they may not have been reported yet.
             self._postpone(chunk_id, self._runtime.clock.seconds())
         self._redundancy.touch(copy.deficit.record.chunk.id for copy in copies)
 
@@ -206,7 +209,7 @@ class Repair(Worker):
         self._redundancy.moves.postpone(chunk_id, now)
         self._redundancy.together.postpone(chunk_id, now)
 
-    def _to_wire(self, copy: Copy) -> wire.ChunkCopy:
+    def _to_wire(self, copy: PlannedCopy) -> wire.ChunkCopy:
         record = copy.deficit.record
         sources = [self._roster[name] for name in copy.sources]
         return wire.ChunkCopy(
@@ -217,9 +220,9 @@ class Repair(Worker):
         )
 
 
-def _batches(copies: list[Copy]) -> Iterator[list[Copy]]:
-    """In orders of which none is too long."""
-    batch: list[Copy] = []
+def _batches(copies: list[PlannedCopy]) -> Iterator[list[PlannedCopy]]:
+    """Split copies into orders that are limited in number and size."""
+    batch: list[PlannedCopy] = []
     size = 0
     for copy in copies:
         batch.append(copy)

@@ -1,9 +1,8 @@
-"""Which replicas move from full servers to empty ones: a pure choice.
+"""Choose which replicas move from full servers to emptier ones, as a pure function.
 
-The laws: nothing moves while all servers are within the band around the mean; a move never leads to
-a server that has the chunk already or has no room, never leaves the chunk on fewer racks than
-before, and makes the whole more even: the sum of held bytes squared over room becomes smaller
-with each, so that moves come to an end.
+Invariants: nothing moves while all servers are within the band around the mean usage. A move never
+targets a server that has the chunk or lacks space, and never reduces the chunk's number of racks.
+Each move lowers the sum of (used bytes squared / capacity), so rebalancing terminates.
 """
 
 from __future__ import annotations
@@ -15,10 +14,11 @@ from filegrid.head.servers.placement import SPARE_FRACTION
 
 
 @dataclass(slots=True, kw_only=True)
-class Filling:
-    """How full a server is, with what is on its way to it and from it.
+class ServerUsage:
+    """A server's disk usage, including the moves in flight to and from it.
 
-    :ivar held_bytes: in its chunks; :ivar room_bytes: held and free.
+    :ivar held_bytes: the size of its chunks.
+    :ivar room_bytes: its usable capacity, which is `held_bytes` plus its free space.
     """
 
     name: str
@@ -34,56 +34,56 @@ class Filling:
         return (self.held_bytes + more_bytes) / self.room_bytes if self.room_bytes else 1.0
 
 
-class Balancing:
-    """The servers as they would be when all that was begun has ended.
+class RebalancePlan:
+    """The servers' usage as it will be once all moves in flight have finished.
 
-    :param band: how far from the mean a server's use may be, as a fraction of its room.
+    :param band: how far a server's usage may be from the mean, as a fraction of its capacity.
     """
 
-    def __init__(self, fillings: Sequence[Filling], *, band: float) -> None:
-        self._fillings = {one.name: one for one in fillings}
+    def __init__(self, usages: Sequence[ServerUsage], *, band: float) -> None:
+        self._usages = {one.name: one for one in usages}
         self._band = band
-        room = sum(one.room_bytes for one in fillings)
-        self.mean = sum(one.held_bytes for one in fillings) / room if room else 0.0
+        capacity = sum(one.room_bytes for one in usages)
+        self.mean = sum(one.held_bytes for one in usages) / capacity if capacity else 0.0
 
     @property
     def even(self) -> bool:
-        """Whether all are within the band."""
-        return all(abs(one.use - self.mean) <= self._band for one in self._fillings.values())
+        """Whether every server's usage is within the band."""
+        return all(abs(one.use - self.mean) <= self._band for one in self._usages.values())
 
     @property
     def bytes_left(self) -> int:
-        """What has to move until they are."""
+        """The number of bytes that must move to bring every server within the band."""
         over = sum(
             max(0.0, one.use - self.mean - self._band) * one.room_bytes
-            for one in self._fillings.values()
+            for one in self._usages.values()
         )
         under = sum(
             max(0.0, self.mean - self._band - one.use) * one.room_bytes
-            for one in self._fillings.values()
+            for one in self._usages.values()
         )
         return round(max(over, under))
 
     def givers(self) -> list[str]:
-        """Servers that something should leave, the fullest first."""
-        over = [one for one in self._fillings.values() if one.use > self.mean]
+        """Return the servers whose usage is above the mean, fullest first."""
+        over = [one for one in self._usages.values() if one.use > self.mean]
         return [one.name for one in sorted(over, key=lambda one: (-one.use, one.name))]
 
     def receiver(
         self, giver: str, length: int, holders: Sequence[str], racks: Mapping[str, str]
     ) -> str | None:
-        """Where a chunk of so many bytes goes from this server, where it should go anywhere.
+        """Return the server to which a chunk of `length` bytes should move from `giver`, or None.
 
-        :param holders: of the chunk, the giver with them.
+        :param holders: the servers that hold the chunk, including `giver`.
         """
-        source = self._fillings[giver]
+        source = self._usages[giver]
         before = len({racks.get(name, "") for name in holders})
         rest = {racks.get(name, "") for name in holders if name != giver}
         fits = [
             one
-            for one in self._fillings.values()
+            for one in self._usages.values()
             if one.name not in holders
-            and self._worth(source, one)
+            and self._is_worth_moving(source, one)
             and len(rest | {one.rack}) >= before
             and one.use_with(length) <= 1 - SPARE_FRACTION
             and one.use + one.use_with(length) < source.use + source.use_with(-length)
@@ -91,9 +91,9 @@ class Balancing:
         return min(fits, key=lambda one: (one.use, one.name)).name if fits else None
 
     def move(self, giver: str, receiver: str, length: int) -> None:
-        """It was begun."""
-        self._fillings[giver].held_bytes -= length
-        self._fillings[receiver].held_bytes += length
+        """Account for a move that has been started."""
+        self._usages[giver].held_bytes -= length
+        self._usages[receiver].held_bytes += length
 
-    def _worth(self, giver: Filling, receiver: Filling) -> bool:
+    def _is_worth_moving(self, giver: ServerUsage, receiver: ServerUsage) -> bool:
         return giver.use - self.mean > self._band or self.mean - receiver.use > self._band

@@ -1,8 +1,8 @@
-"""Making chunk servers evenly full: by itself and gently, or now when a person says so.
+"""Even out disk usage across chunk servers: slowly by default, or at full speed on request.
 
-A move is a copy to an emptier server, as in repair; the replica that is one too many then is taken
-away from the fullest, once the others were read back. So no move ever lowers redundancy, and one
-that is interrupted leaves a replica too many, never one too few.
+A move copies a chunk to an emptier server, as repair does. The pruner then verifies the other
+replicas and removes the surplus one from the fullest server. A move therefore never lowers
+redundancy, and an interrupted move leaves one replica too many rather than too few.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from filegrid.head.healing.re_replication import Repair
-from filegrid.head.healing.rebalance_plan import Balancing, Filling
-from filegrid.head.healing.replication_plan import Copy
+from filegrid.head.healing.re_replication import Repairer
+from filegrid.head.healing.rebalance_plan import RebalancePlan, ServerUsage
+from filegrid.head.healing.replication_plan import PlannedCopy
 from filegrid.head.servers.deficits import Deficit
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
@@ -22,25 +22,27 @@ from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.runtime import Runtime
 
-PATIENCE_SECONDS = 30.0
-"""So long the servers must have been uneven, and all else well, before anything moves by itself."""
+START_DELAY_SECONDS = 30.0
+"""How long usage must be uneven, with no repair pending, before rebalancing starts
+automatically.
+"""
 
-GENTLE_FRACTION = 0.25
-"""Of what repair may spend, for moves that nobody asked for."""
+BACKGROUND_FRACTION = 0.25
+"""The fraction of the repair bandwidth that automatic rebalancing uses."""
 
 DEFAULT_MIB_PER_SECOND = 100.0
-"""Where repair has no limit."""
+"""The bandwidth per server to assume if repair has no limit."""
 
 MAX_MOVES = 32
 MAX_MOVING_BYTES = 256 * 1024 * 1024
-"""At once, the last chunk whole; a change of mind takes effect after these."""
+"""The limits on moves in flight, exceeded by at most one chunk. Started moves are not cancelled."""
 
 SCAN_PAGE = 256
-SCANS_PER_TURN = 4
-"""Pages of chunks that are looked through for one that can move."""
+SCANS_PER_TICK = 4
+"""The number of pages searched for movable chunks per tick."""
 
-AGAIN_SECONDS = 60.0
-"""After nothing was found that can move."""
+RETRY_SECONDS = 60.0
+"""The pause after a search has found no movable chunk."""
 
 _MIB = 1024 * 1024
 
@@ -52,11 +54,11 @@ class _Move:
     length: int
 
 
-class Balance(Worker):
-    """Moves replicas, for a leader.
+class Rebalancer(Worker):
+    """Moves replicas between servers during one term.
 
-    :param mib_per_second: as for repair; 0 is no limit.
-    :param band_percent: how far from the mean, in percent of its room, a server's use may be.
+    :param mib_per_second: the repair bandwidth limit per server; 0 means no limit.
+    :param band_percent: how far a server's usage may be from the mean, in percent of its capacity.
     """
 
     def __init__(
@@ -65,7 +67,7 @@ class Balance(Worker):
         fleet: Fleet,
         namespace: NamespaceView,
         reach: ReachabilityMonitor,
-        repair: Repair,
+        repair: Repairer,
         *,
         mib_per_second: float,
         band_percent: float,
@@ -83,8 +85,8 @@ class Balance(Worker):
         self._band = band_percent / 100
         self._moving: dict[ChunkId, _Move] = {}
         self._cursors: dict[str, bytes] = {}
-        self._fruitless: set[str] = set()  # givers of which nothing can move since something did
-        self._again: set[str] = set()  # givers that were begun before something moved last
+        self._exhausted: set[str] = set()  # sources with no movable chunk since the last move
+        self._to_rescan: set[str] = set()  # sources whose scan started before the last move
         self._ordered = False
         self._active = False
         self._uneven_since: float | None = None
@@ -94,28 +96,28 @@ class Balance(Worker):
 
     @property
     def bytes_left(self) -> int:
-        """What has to move yet."""
-        return self._balancing().bytes_left
+        """The number of bytes that still have to move."""
+        return self._plan().bytes_left
 
     @property
     def active(self) -> bool:
-        """Whether moves are going on or are to begin."""
+        """Whether moves are in flight or about to start."""
         return self._active or self._ordered or bool(self._moving)
 
     @property
     def bytes_per_second(self) -> float:
-        """What it may copy, all servers together."""
+        """The combined rebalancing bandwidth limit of all servers."""
         servers = max(1, len(self._capacity.candidates()))
-        share = 1.0 if self._ordered else GENTLE_FRACTION
+        share = 1.0 if self._ordered else BACKGROUND_FRACTION
         return self._bytes_per_second * share * servers
 
     def start(self) -> None:
-        """Begin now, at the speed of repair, until the servers are even."""
+        """Start rebalancing now, at the full repair bandwidth, until usage is even."""
         self._ordered = True
         self._rest_until = 0.0
 
     def housekeep(self) -> None:
-        """Begin some moves where the servers are uneven and nothing is more urgent."""
+        """Start some moves if usage is uneven and no repair or drain is pending."""
         now = self._runtime.clock.seconds()
         elapsed, self._allowed_at = now - self._allowed_at, now
         rate = self.bytes_per_second
@@ -123,30 +125,32 @@ class Balance(Worker):
         if not (self._roster.complete and self._redundancy.settled):
             return
         self._forget_ended()
-        balancing = self._balancing()
-        if balancing.even:
+        plan = self._plan()
+        if plan.even:
             self._uneven_since, self._active, self._ordered = None, False, False
-            self._fruitless.clear()
+            self._exhausted.clear()
             return
         if self._redundancy.moves or self._lacks_replicas():
-            self._uneven_since = None  # what is more urgent has the servers
+            self._uneven_since = None  # repair and draining take priority
             return
         if now < self._rest_until:
             return
         self._uneven_since = now if self._uneven_since is None else self._uneven_since
-        self._active = self._active or now - self._uneven_since >= PATIENCE_SECONDS
+        self._active = self._active or now - self._uneven_since >= START_DELAY_SECONDS
         if self._active or self._ordered:
-            self._move_some(balancing, now)
+            self._move_some(plan, now)
 
     def _lacks_replicas(self) -> bool:
-        """Whether there are some to be made. Of a chunk that nobody has, or everybody, there are
-        none, and waiting for it would take for ever."""
+        """Return whether any chunk can be repaired.
+
+        Chunks that no server or every server holds cannot be, and must not block rebalancing.
+        """
         servers = len(self._capacity.candidates())
         return any(0 < left < servers for left, _, _ in self._redundancy.deficits.groups())
 
-    def _balancing(self) -> Balancing:
-        fillings = {
-            server.name: Filling(
+    def _plan(self) -> RebalancePlan:
+        usages = {
+            server.name: ServerUsage(
                 name=server.name,
                 rack=server.rack,
                 held_bytes=server.load.held_bytes,
@@ -159,45 +163,45 @@ class Balance(Worker):
             and server.name not in self._registry.leaving
         }
         for chunk_id, move in self._moving.items():
-            if move.giver in fillings:
-                fillings[move.giver].held_bytes -= move.length
+            if move.giver in usages:
+                usages[move.giver].held_bytes -= move.length
             arrived = move.receiver in self._locations.reporters(chunk_id)
-            if move.receiver in fillings and not arrived:
-                fillings[move.receiver].held_bytes += move.length
-        return Balancing(list(fillings.values()), band=self._band)
+            if move.receiver in usages and not arrived:
+                usages[move.receiver].held_bytes += move.length
+        return RebalancePlan(list(usages.values()), band=self._band)
 
     def _forget_ended(self) -> None:
-        """A move has ended when nothing of the chunk is too much any more."""
+        """Forget the moves whose copy has finished and whose surplus replica is gone."""
         self._moving = {
             chunk_id: move
             for chunk_id, move in self._moving.items()
             if chunk_id in self._repair.running or chunk_id in self._redundancy.surplus
         }
 
-    def _move_some(self, balancing: Balancing, now: float) -> None:
+    def _move_some(self, plan: RebalancePlan, now: float) -> None:
         racks = self._roster.racks()
-        givers = balancing.givers()
-        left = [giver for giver in givers if giver not in self._fruitless]
-        for giver in left[:SCANS_PER_TURN]:
+        givers = plan.givers()
+        left = [giver for giver in givers if giver not in self._exhausted]
+        for giver in left[:SCANS_PER_TICK]:
             if not self._may_move():
                 return
             after = self._cursors.get(giver, b"")
             ids, following = self._locations.of_server(giver, after)
-            copies = self._choose(balancing, giver, ids, racks)
+            copies = self._choose(plan, giver, ids, racks)
             self._cursors[giver] = following or b""
             if copies:
                 self._repair.begin(copies)
-                # What did not fit before may fit now: each is looked through from its beginning.
-                self._fruitless.clear()
-                self._again.update(givers)
-            elif following is None and giver not in self._again:
-                self._fruitless.add(giver)
+                # Chunks that did not fit before may fit now, so rescan every source.
+                self._exhausted.clear()
+                self._to_rescan.update(givers)
+            elif following is None and giver not in self._to_rescan:
+                self._exhausted.add(giver)
             if following is None:
-                self._again.discard(giver)
+                self._to_rescan.discard(giver)
         if not left and not self._moving:
-            # As even as whole chunks and racks allow.
-            self._fruitless.clear()
-            self._rest_until = now + AGAIN_SECONDS
+            # Usage is as even as chunk sizes and racks allow.
+            self._exhausted.clear()
+            self._rest_until = now + RETRY_SECONDS
             self._active, self._ordered = False, False
 
     def _may_move(self) -> bool:
@@ -210,11 +214,11 @@ class Balance(Worker):
 
     def _choose(
         self,
-        balancing: Balancing,
+        plan: RebalancePlan,
         giver: str,
         ids: Sequence[ChunkId],
         racks: Mapping[str, str],
-    ) -> list[Copy]:
+    ) -> list[PlannedCopy]:
         copies = []
         for chunk_id, record in self._namespace.records(ids).items():
             if not self._may_move():
@@ -223,17 +227,17 @@ class Balance(Worker):
             if record.released_ms is not None or chunk_id in self._moving:
                 continue
             if chunk_id in self._redundancy.together:
-                continue  # it moves to another rack anyway
+                continue  # it is about to move to another rack anyway
             holders = self._locations.holders(chunk)
             if len(holders) != record.scheme.replicas or giver not in holders:
-                continue  # repair, or pruning, is at it
-            receiver = balancing.receiver(giver, chunk.length, holders, racks)
+                continue  # repair or pruning is handling it
+            receiver = plan.receiver(giver, chunk.length, holders, racks)
             if receiver is None or not (sources := self._reach.reaches(receiver, holders)):
                 continue
-            balancing.move(giver, receiver, chunk.length)
+            plan.move(giver, receiver, chunk.length)
             self._moving[chunk_id] = _Move(giver=giver, receiver=receiver, length=chunk.length)
             self._allowance_bytes -= chunk.length
             need = Deficit(record=record, holders=tuple(holders), since=0.0, ready_at=0.0)
             sources.sort(key=lambda name: name != giver)
-            copies.append(Copy(deficit=need, sources=tuple(sources), target=receiver))
+            copies.append(PlannedCopy(deficit=need, sources=tuple(sources), target=receiver))
         return copies

@@ -1,10 +1,9 @@
-"""Which replicas are made next: a pure function of what the head sees.
+"""Plan which replicas to create next, as a pure function of the head's view.
 
-The laws, whatever the numbers: the chunks with the fewest replicas come first, and of those the
-ones on the fewest racks, then the oldest need; a replica goes where placement would put it, never
-to a server that has one; nobody reads or writes more than its allowance, the last chunk whole, nor
-gets more copies at once than its share; who is suspect is read from only where nobody else has the
-chunk.
+Invariants: chunks with the fewest replicas come first, then those in the fewest racks, then the
+oldest. A new replica follows the placement rules, and never goes to a server that has one. No
+server exceeds its bandwidth budget by more than one chunk, or its limit on outstanding copies. A
+suspect server is a source only if no other has the chunk.
 """
 
 from __future__ import annotations
@@ -21,26 +20,27 @@ from filegrid.head.servers.placement import Candidate, place
 from filegrid.model import CRITICAL_FACTOR, ChunkId
 
 COPIES_PER_SERVER = 1024
-"""Ordered of one server and not yet answered: small chunks, which it copies many at a time."""
+"""The maximum number of outstanding copies per server, which copies small chunks concurrently."""
 
 OUTSTANDING_BYTES = 512 * 1024 * 1024
-"""In them, at most: what is ordered of a server is done although the reason for it has gone."""
+"""The maximum size of a server's outstanding copies. They run even if they become unnecessary."""
 
-MAX_LOOKED_AT = 20_000
-"""In one turn; most of them are under way or have to wait."""
+MAX_EXAMINED = 20_000
+"""The maximum number of deficits examined per tick. Most are in flight or not yet due."""
 
 MAX_TRIED = 256
-"""Of those, for which a target is looked for, ten times a second. With their orders they take some
-ten milliseconds, and a hundred where many processes want the core: with eight times as many a
-leader loses its lease (R5)."""
+"""The maximum number of deficits for which a target is sought per tick, ten times a second. With
+their orders, that takes about 10 ms, or 100 ms on an overloaded core. With eight times as many, a
+leader loses its lease (R5).
+"""
 
 _TRIES = 8
-"""Of drawing a target, before all are looked at."""
+"""The number of random draws for a target before falling back to full placement."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Copy:
-    """One replica to be made: of the first of the sources that can give it."""
+class PlannedCopy:
+    """One replica to create on `target`, from the first of `sources` that can supply it."""
 
     deficit: Deficit
     sources: tuple[str, ...]
@@ -48,12 +48,13 @@ class Copy:
 
 
 @dataclass(slots=True)
-class Work:
-    """What a server was told to do, or may be told yet.
+class RepairBudget:
+    """A server's repair bandwidth budget and outstanding copies.
 
-    :ivar read_bytes: that it may read for repair now; it may go below zero by less than one chunk.
-    :ivar write_bytes: that it may write, likewise.
-    :ivar copies: ordered of it; :ivar outstanding_bytes: in them.
+    :ivar read_bytes: how much it may read now. This may be negative by less than one chunk.
+    :ivar write_bytes: how much it may write now, with the same tolerance.
+    :ivar copies: the number of copies that it has been ordered to make and has not finished.
+    :ivar outstanding_bytes: the total size of those copies.
     """
 
     read_bytes: float = 0.0
@@ -70,17 +71,17 @@ class Work:
         )
 
     def read(self, deficit: Deficit) -> None:
-        """A replica is to be read from here."""
+        """Charge this server for being the source of a copy."""
         self.read_bytes -= _cost(deficit)
 
     def write(self, deficit: Deficit) -> None:
-        """One more replica is to be made here."""
+        """Charge this server for being the target of a copy."""
         self.write_bytes -= _cost(deficit)
         self.copies += 1
         self.outstanding_bytes += deficit.record.chunk.length
 
     def written(self, deficit: Deficit) -> None:
-        """It was made, or could not be."""
+        """Record that a copy to this server has succeeded or failed."""
         self.copies -= 1
         self.outstanding_bytes -= deficit.record.chunk.length
 
@@ -91,10 +92,10 @@ def _cost(deficit: Deficit) -> float:
 
 
 @dataclass(slots=True, kw_only=True)
-class Plan:
-    """:ivar stuck: chunks for which there is no target or no source, as things are."""
+class RepairPlan:
+    """The copies to order. `stuck` lists the chunks that have no source or no target now."""
 
-    copies: list[Copy] = field(default_factory=list)
+    copies: list[PlannedCopy] = field(default_factory=list)
     stuck: list[ChunkId] = field(default_factory=list)
 
 
@@ -103,27 +104,28 @@ def plan(
     candidates: Sequence[Candidate],
     racks: Mapping[str, str],
     *,
-    work: dict[str, Work],
+    work: dict[str, RepairBudget],
     running: Collection[ChunkId],
     apart: Collection[tuple[str, str]] = (),
     live: Collection[str],
     suspect: Collection[str],
     now: float,
     random: random.Random,
-) -> Plan:
-    """The next copies to order.
+) -> RepairPlan:
+    """Return the next copies to order.
 
-    :param deficits: from the most urgent to the least.
-    :param racks: of every server by name.
-    :param work: of every live server; what is planned here is added to it.
-    :param running: chunks of which a copy is under way.
-    :param apart: pairs of servers of which the first cannot read from the second.
-    :param live: the servers that can be read from; :param suspect: those of them that may fail.
+    :param deficits: the chunks to repair, most urgent first.
+    :param racks: the rack of each server.
+    :param work: the budget of each live server. The planned copies are charged to it.
+    :param running: the chunks that have a copy in flight.
+    :param apart: pairs of servers in which the first cannot read from the second.
+    :param live: the servers that can be read from.
+    :param suspect: the live servers that may fail.
     """
-    found = Plan()
+    found = RepairPlan()
     targets = _Targets(candidates, work, random)
     tried = 0
-    for deficit in islice(deficits, MAX_LOOKED_AT):
+    for deficit in islice(deficits, MAX_EXAMINED):
         if not targets.free:
             break
         chunk = deficit.record.chunk
@@ -136,7 +138,7 @@ def plan(
         if not sources:
             found.stuck.append(chunk.id)
             continue
-        # Many sources share the reading: the one that has read least goes first.
+        # Share the load: prefer the source with the most budget left.
         sources.sort(key=lambda name: (name in suspect, -work[name].read_bytes))
         if work[sources[0]].read_bytes <= 0:
             continue
@@ -152,23 +154,23 @@ def plan(
                 continue
         work[sources[0]].read(deficit)
         targets.take(target, deficit)
-        found.copies.append(Copy(deficit=deficit, sources=tuple(sources), target=target))
+        found.copies.append(PlannedCopy(deficit=deficit, sources=tuple(sources), target=target))
     return found
 
 
 def _cut_off(sources: Sequence[str], apart: Collection[tuple[str, str]]) -> set[str]:
-    """Servers that reach none of the sources."""
+    """Return the servers that can reach none of the sources."""
     return {one for one, _ in apart if all((one, source) in apart for source in sources)}
 
 
 class _Targets:
-    """Draws servers as placement draws them, only faster.
+    """Chooses target servers by the same rules as placement, but faster.
 
-    :ivar free: those that can take a replica now.
+    :ivar free: the servers that can accept a replica now.
     """
 
     def __init__(
-        self, candidates: Sequence[Candidate], work: dict[str, Work], random: random.Random
+        self, candidates: Sequence[Candidate], work: dict[str, RepairBudget], random: random.Random
     ) -> None:
         self._all = candidates
         self._work = work
@@ -191,13 +193,13 @@ class _Targets:
     def choose(
         self, deficit: Deficit, racks: Mapping[str, str], exclude: Collection[str]
     ) -> str | None:
-        """None where no server at all can take the chunk, "" where one can, but not now."""
+        """Return a target's name, "" if all suitable servers are busy, or None if none suits."""
         length = deficit.record.chunk.length
         here = deficit.holders
         used = {racks.get(name, "") for name in here}
         all_weights, last = self._weights[-1], len(self.free) - 1
         for _ in range(_TRIES):
-            # As random.choices, which takes much longer for one.
+            # Equivalent to random.choices, which is much slower for a single draw.
             drawn = bisect(self._weights, self._random.random() * all_weights, 0, last)
             one = self.free[drawn]
             if (
@@ -218,7 +220,7 @@ class _Targets:
         )
         if not chosen or (deficit.to_other_rack and chosen[0].rack in used):
             return None
-        # Its rack is right; whether it is busy decides when, not where.
+        # Keep the chosen rack. Busy servers delay a copy, but do not change where it goes.
         same = [
             one.name
             for one in self.free

@@ -7,7 +7,7 @@ from dataclasses import replace
 from twisted.internet.defer import CancelledError, Deferred
 
 from filegrid.client.stat import Stat
-from filegrid.election.preference import CALM_SECONDS
+from filegrid.election.preference import STABLE_SECONDS
 from filegrid.errors import Unavailable
 from filegrid.head.cluster.followers import HAND_OVER_SECONDS
 from filegrid.simulation.grid import Machine
@@ -37,13 +37,13 @@ class Preferred(HeadsCase):
             longest = max(longest, self.grid.clock.seconds() - at)
             made += 1
             self.grid.advance(0.01)
-            self.assertLess(self.grid.clock.seconds() - begun, 3 * CALM_SECONDS)
-        self.assertGreater(self.grid.clock.seconds() - begun, CALM_SECONDS)
+            self.assertLess(self.grid.clock.seconds() - begun, 3 * STABLE_SECONDS)
+        self.assertGreater(self.grid.clock.seconds() - begun, STABLE_SECONDS)
         self.run_(self.client.mkdir("/last"))
         self.assertLess(longest, MAX_PAUSE_SECONDS)
         self.assertGreater(made, 100)
         self.assertEqual(len(self.names(machine)), made + 1)
-        self.grid.advance(5 * CALM_SECONDS)
+        self.grid.advance(5 * STABLE_SECONDS)
         self.assertIs(self.grid.leader(), machine)
 
     def test_catches_up_first(self) -> None:
@@ -54,7 +54,7 @@ class Preferred(HeadsCase):
         for number in range(50):
             self.run_(self.client.mkdir(f"/{number}"))
         self.grid.wait(machine.start())
-        self.until(lambda: self.grid.leader() is machine, 3 * CALM_SECONDS)
+        self.until(lambda: self.grid.leader() is machine, 3 * STABLE_SECONDS)
         self.assertEqual(len(self.names(machine)), 50)
 
     def test_flapping(self) -> None:
@@ -64,13 +64,13 @@ class Preferred(HeadsCase):
         waits = []
         for _ in range(4):
             begun = self.grid.clock.seconds()
-            self.until(lambda: self.grid.leader() is machine, 20 * CALM_SECONDS)
+            self.until(lambda: self.grid.leader() is machine, 20 * STABLE_SECONDS)
             waits.append(self.grid.clock.seconds() - begun)
             machine.kill()
             self.until_another_leads(machine)
             self.grid.wait(machine.start())
         for count, waited in enumerate(waits):
-            self.assertLess(abs(waited - CALM_SECONDS * 2**count), 3, waits)
+            self.assertLess(abs(waited - STABLE_SECONDS * 2**count), 3, waits)
         warnings = " ".join(self.run_(self.client.status())["warnings"])
         self.assertIn("a leader was elected", warnings)
 

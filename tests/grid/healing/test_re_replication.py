@@ -11,7 +11,7 @@ from unittest import mock
 from filegrid.chunk import replicator, throttle
 from filegrid.config.settings import RepairSettings
 from filegrid.errors import GridError, NotPermitted
-from filegrid.head.healing.replication_plan import Copy
+from filegrid.head.healing.replication_plan import PlannedCopy
 from filegrid.head.servers.redundancy import RedundancyTracker
 from filegrid.head.servers.roster import Roster
 from filegrid.head.servers.scans import Priority
@@ -470,13 +470,13 @@ class Returning(HealingCase):
         self.fill(30)
         self.kill("chunk-1")
         lost = len(self.stored_chunks(self.grid.machine("chunk-1")))
-        ordered: list[Copy] = []
+        ordered: list[PlannedCopy] = []
         leader = self.grid.leader()
         assert leader is not None
         repair = leader.node._leadership.workers.healing.repair  # type: ignore[union-attr]
         to_wire = repair._to_wire
 
-        def counted(copy: Copy) -> ChunkCopy:
+        def counted(copy: PlannedCopy) -> ChunkCopy:
             ordered.append(copy)
             return to_wire(copy)
 

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.api.files import FileHandlers
-from filegrid.head.api.manifests import Manifests
+from filegrid.head.api.manifests import ManifestHandlers
 from filegrid.head.state.authorized_view import AuthorizedView
 from filegrid.head.state.namespace import Namespace
 from filegrid.model import Role
@@ -80,7 +80,7 @@ class Moments(SynchronousTestCase):
         fleet.locations.holders.return_value = []
         fleet.redundancy.condemned = {}
         others["tickets"].maker.return_value = lambda _: b""
-        manifests = Manifests(self.namespace, fleet, level=lambda: 1, **others)
+        manifests = ManifestHandlers(self.namespace, fleet, level=lambda: 1, **others)
         answer = Deferred.fromCoroutine(
             cast(Any, manifests._open_file(self.caller, OpenFile(path="/file")))
         )

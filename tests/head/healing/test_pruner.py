@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.healing.pruner import MAX_EXAMINED, Pruner
-from filegrid.head.healing.replication_plan import Work
+from filegrid.head.healing.replication_plan import RepairBudget
 from filegrid.head.servers.liveness import State
 from filegrid.head.servers.redundancy import Surplus
 from filegrid.head.state.chunks import ChunkRecord
@@ -56,7 +56,7 @@ class Turns(SynchronousTestCase):
     def setUp(self) -> None:
         self.link = _Link()
         self.roster = _Roster(self.link)
-        self.work = {name: Work() for name in "abcd"}
+        self.work = {name: RepairBudget() for name in "abcd"}
         records = [
             ChunkRecord(chunk(1, number), ContentId(b""), 0, Replicated(1), released_ms=None)
             for number in range(5 * MAX_EXAMINED)

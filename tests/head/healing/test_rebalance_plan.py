@@ -7,16 +7,16 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.healing.pruner import replica_to_remove
-from filegrid.head.healing.rebalance_plan import Balancing, Filling
+from filegrid.head.healing.rebalance_plan import RebalancePlan, ServerUsage
 
 ROOM = 1000
 RACKS = {f"c{number}": f"r{number % 3}" for number in range(6)}
 
 
-def balancing(*held: int, band: float = 0.05) -> Balancing:
-    return Balancing(
+def balancing(*held: int, band: float = 0.05) -> RebalancePlan:
+    return RebalancePlan(
         [
-            Filling(name=name, rack=RACKS[name], held_bytes=size, room_bytes=ROOM)
+            ServerUsage(name=name, rack=RACKS[name], held_bytes=size, room_bytes=ROOM)
             for name, size in zip(RACKS, held, strict=False)
         ],
         band=band,
@@ -53,11 +53,11 @@ class Choices(SynchronousTestCase):
     def test_one_huge(self) -> None:
         """Where a huge empty server pulls the mean down and can take nothing, as for its rack,
         those above the mean share all the same."""
-        one = Balancing(
+        one = RebalancePlan(
             [
-                Filling(name="c0", rack="r0", held_bytes=950, room_bytes=ROOM),
-                Filling(name="c3", rack="r0", held_bytes=500, room_bytes=ROOM),
-                Filling(name="c1", rack="r1", held_bytes=0, room_bytes=1000 * ROOM),
+                ServerUsage(name="c0", rack="r0", held_bytes=950, room_bytes=ROOM),
+                ServerUsage(name="c3", rack="r0", held_bytes=500, room_bytes=ROOM),
+                ServerUsage(name="c1", rack="r1", held_bytes=0, room_bytes=1000 * ROOM),
             ],
             band=0.05,
         )

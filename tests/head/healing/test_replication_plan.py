@@ -11,11 +11,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.head.healing.replication_plan import (
     COPIES_PER_SERVER,
-    MAX_LOOKED_AT,
+    MAX_EXAMINED,
     MAX_TRIED,
-    Copy,
-    Plan,
-    Work,
+    PlannedCopy,
+    RepairBudget,
+    RepairPlan,
     plan,
 )
 from filegrid.head.servers.deficits import Deficit, Deficits
@@ -58,19 +58,19 @@ def deficit(
     )
 
 
-def allowance(size: float = 1e12) -> dict[str, Work]:
-    return {name: Work(read_bytes=size, write_bytes=size) for name in RACKS}
+def allowance(size: float = 1e12) -> dict[str, RepairBudget]:
+    return {name: RepairBudget(read_bytes=size, write_bytes=size) for name in RACKS}
 
 
 def planned(
     deficits: list[Deficit],
     *,
     running: set[ChunkId] = frozenset(),  # type: ignore[assignment]  # never changed
-    work: dict[str, Work] | None = None,
+    work: dict[str, RepairBudget] | None = None,
     live: set[str] | None = None,
     suspect: set[str] = frozenset(),  # type: ignore[assignment]  # never changed
     seed: int = 0,
-) -> Plan:
+) -> RepairPlan:
     ordered = Deficits()
     for one in deficits:
         ordered.put(one)
@@ -87,7 +87,7 @@ def planned(
     )
 
 
-def copies(deficits: list[Deficit], **more: object) -> list[Copy]:
+def copies(deficits: list[Deficit], **more: object) -> list[PlannedCopy]:
     return planned(deficits, **more).copies  # type: ignore[arg-type]
 
 
@@ -131,8 +131,8 @@ class Limits(SynchronousTestCase):
 
     def test_lost_do_not_hold_up_others(self) -> None:
         """However many are lost for good, what can be repaired is."""
-        lost = [deficit(number) for number in range(MAX_LOOKED_AT + 1)]
-        found = planned([*lost, deficit(MAX_LOOKED_AT + 7, "c0")])
+        lost = [deficit(number) for number in range(MAX_EXAMINED + 1)]
+        found = planned([*lost, deficit(MAX_EXAMINED + 7, "c0")])
         self.assertEqual(len(found.copies), 1)
 
     def test_short_turns(self) -> None:
@@ -228,7 +228,7 @@ class Laws(SynchronousTestCase):
             deficits.append(deficit(number, *stay, leaving=gone))
         work = allowance(1e6)
         for name, size in allowed.items():
-            work[name] = Work(read_bytes=size, write_bytes=size)
+            work[name] = RepairBudget(read_bytes=size, write_bytes=size)
         found = copies(deficits, live=live, work=work, seed=seed)
         self.assertEqual(len({copy.deficit.record.chunk.id for copy in found}), len(found))
         for copy in found:
