@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from inspect import cleandoc
 
 import click
-import SECTIONS
 
 from filegrid.cli.app import SECTIONS, cli
 from filegrid.config.client import ClientConfig
@@ -81,7 +80,10 @@ def _clients() -> Iterator[list[str]]:
 
 def _describe(key: SettingKey) -> list[str]:
     default = "required" if key.required else f"`{_shown(key.default)}`"
-    return [default, key.allowed, f"{key.rule.help[0].upper()}{key.rule.help[1:]}."]
+    description = f"{key.rule.help[0].upper()}{key.rule.help[1:]}."
+    if key.rule.alias:
+        description += f" Alias: `{key.rule.alias}`."
+    return [default, key.allowed, description]
 
 
 def _shown(default: object) -> str:

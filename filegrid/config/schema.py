@@ -28,6 +28,7 @@ else:
     import tomli as tomllib
 
 F = TypeVar("F")
+V = TypeVar("V")
 
 Toml: TypeAlias = str | int | float | list[str]
 Addresses: TypeAlias = tuple[Address, ...]
@@ -53,6 +54,8 @@ class SettingRule:
     pattern: str = ""
     allowed: str = ""
     """A description of the pattern, for error messages."""
+    alias: str = ""
+    """Another ``section.key`` under which the setting is accepted."""
     roles: tuple[str, ...] = ()
     """The services that use the setting. Empty means all."""
 
@@ -82,7 +85,7 @@ class SettingKey:
     @property
     def flag(self) -> str:
         """The command-line flag: ``grid-chunk-bytes`` for ``grid.chunk_bytes``."""
-        return self.dotted.replace(".", "-").replace("_", "-")
+        return flag_name(self.dotted)
 
     @property
     def required(self) -> bool:
@@ -108,6 +111,11 @@ class SettingKey:
         return text if rule.minimum == -math.inf else f"{text} of at least {_number(rule.minimum)}"
 
 
+def flag_name(dotted: str) -> str:
+    """Return the command-line flag for a ``section.key`` name."""
+    return dotted.replace(".", "-").replace("_", "-")
+
+
 def keys(form: type[Any], role: str = "") -> Iterator[SettingKey]:
     """Yield the settings of `form` that `role` uses, in order."""
     for section, kind in get_type_hints(form).items():
@@ -122,6 +130,22 @@ def keys(form: type[Any], role: str = "") -> Iterator[SettingKey]:
                     default=field.default,
                     rule=rule,
                 )
+
+
+def resolve_aliases(form: type[Any], values: Mapping[str, V], source: str) -> dict[str, V]:
+    """Return `values`, which are keyed by ``section.key``, with aliases replaced by their settings.
+
+    :raises InvalidRequest: if a setting is given under both of its names.
+    """
+    names = {key.rule.alias: key.dotted for key in keys(form) if key.rule.alias}
+    for alias, dotted in names.items():
+        if alias in values and dotted in values:
+            raise InvalidRequest(
+                f"this is an alias of {dotted}, which is also set",
+                f"{source}: {alias}",
+                advice="remove one of them",
+            )
+    return {names.get(dotted, dotted): value for dotted, value in values.items()}
 
 
 def read_toml(path: Path) -> dict[str, dict[str, object]]:
@@ -181,15 +205,17 @@ def fill(
     """
     known = {key.dotted: key for key in keys(form, role)}
     everywhere = {key.dotted for key in keys(form)}
+    overrides = resolve_aliases(form, overrides or {}, overrides_source)
     values: dict[str, dict[str, object]] = {section: {} for section in get_type_hints(form)}
     for section, table in document.items():
         if section not in values and not table:
             raise InvalidRequest("unknown section", f"{source}: {section}")
-        for name, value in table.items():
-            subject = f"{source}: {section}.{name}"
-            key = _look_up(f"{section}.{name}", known, everywhere, subject, role)
-            values[section][name] = convert(key, value, subject, base)
-    for dotted, text in (overrides or {}).items():
+        given = {f"{section}.{name}": value for name, value in table.items()}
+        for dotted, value in resolve_aliases(form, given, source).items():
+            subject = f"{source}: {dotted}"
+            key = _look_up(dotted, known, everywhere, subject, role)
+            values[key.section][key.name] = convert(key, value, subject, base)
+    for dotted, text in overrides.items():
         subject = f"{overrides_source}: {dotted}"
         key = _look_up(dotted, known, everywhere, subject, role)
         values[key.section][key.name] = convert(key, parse_text(key, text), subject, Path.cwd())

@@ -11,7 +11,7 @@ from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 
 from filegrid.config.client import DAY_SECONDS, MAX_CHUNK_BYTES, RACK, RACK_ALLOWED, Tls
-from filegrid.config.schema import fill, keys, read_toml, setting
+from filegrid.config.schema import fill, flag_name, keys, read_toml, setting
 from filegrid.errors import InvalidRequest
 from filegrid.model import (
     BLOCK_BYTES,
@@ -196,6 +196,7 @@ class RepairSettings:
         "the repair delay after a rack or more than a third of the chunk servers fail together; "
         "chunks with one replica left are repaired without delay",
         default=15.0,
+        alias="repair.delay_seconds",
         minimum=0,
         maximum=DAY_SECONDS,
         roles=HEAD,
@@ -407,6 +408,8 @@ def flags(role: str) -> Iterator[tuple[str, str, object, str]]:
     for key in keys(Settings, role):
         default = None if key.default is MISSING else key.default
         yield key.dotted, key.flag, default, key.rule.help
+        if alias := key.rule.alias:
+            yield alias, flag_name(alias), default, f"an alias of {key.dotted}"
 
 
 def shared(settings: Settings) -> dict[str, str]:

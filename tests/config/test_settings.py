@@ -367,3 +367,18 @@ class WriterTests(SynchronousTestCase):
             path = Path(folder) / "a.toml"
             path.write_bytes(write_toml({"section": table}).encode())
             self.assertEqual(read_toml(path), {"section": table})
+
+
+class Aliases(FolderTest):
+    def test_alias_in_file_and_flag(self):
+        """An alias sets the same value, and a flag overrides the file under either name."""
+        file = self.write(HEAD + "[repair]\ndelay_seconds = 7\n")
+        self.assertEqual(load(file, "head").repair.restraint_seconds, 7)
+        for name in ("repair.delay_seconds", "repair.restraint_seconds"):
+            self.assertEqual(load(file, "head", {name: "9"}).repair.restraint_seconds, 9)
+
+    def test_both_names_are_rejected(self):
+        """Neither value is silently ignored."""
+        file = self.write(HEAD + "[repair]\ndelay_seconds = 7\nrestraint_seconds = 8\n")
+        error = self.assertRaises(InvalidRequest, load, file, "head")
+        self.assertIn("repair.delay_seconds", error.subject)

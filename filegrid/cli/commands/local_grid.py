@@ -64,13 +64,16 @@ def parse_settings(texts: tuple[str, ...]) -> dict[str, str]:
 
     :raises InvalidRequest: if an argument does not have this form.
     """
+    from filegrid.config.schema import resolve_aliases
+    from filegrid.config.settings import Settings
+
     settings: dict[str, str] = {}
     for text in texts:
         name, equals, value = text.partition("=")
         if not equals or "." not in name:
             raise InvalidRequest("expected section.key=value", f"--set {text}")
         settings[name.strip()] = value.strip()
-    return settings
+    return resolve_aliases(Settings, settings, "--set")
 
 
 @click.command()

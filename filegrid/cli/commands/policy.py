@@ -176,7 +176,7 @@ def list_quotas(as_json: bool) -> None:
         )
         for one in found
     ]
-    table(("used", "of", "files", "of", "path"), rows)
+    table(("size", "size limit", "files", "file limit", "path"), rows)
 
 
 def _has_any(document: dict[str, Any], names: tuple[str, ...]) -> bool:

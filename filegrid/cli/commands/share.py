@@ -84,7 +84,7 @@ def ls(as_json: bool) -> None:
         (one.id, one.level, local_time(one.expires), one.made_by, shown(one.path) or "in the trash")
         for one in found
     ]
-    table(("id", "level", "ends", "created by", "path"), rows)
+    table(("id", "level", "expires", "created by", "path"), rows)
 
 
 @share.command()

@@ -28,6 +28,31 @@ BROKEN = 1
 
 SECONDS_PER_MINUTE = 60.0
 
+FAULT_ALIASES = {
+    "partition-heads": "part-heads",
+    "partition-servers": "part-servers",
+    "drop-inbound-head": "deafen-head",
+    "drop-inbound-chunk": "deafen-chunk",
+    "drop-outbound-head": "mute-head",
+    "drop-outbound-chunk": "mute-chunk",
+    "limit-bandwidth": "narrow",
+    "fragment-streams": "splits",
+    "rolling-restart": "roll",
+    "bit-rot": "rot",
+    "bad-sector": "wear",
+    "roll-back-head": "old-head",
+    "roll-back-chunk": "old-chunk",
+    "exhaust-fds-head": "starve-head",
+    "exhaust-fds-chunk": "starve-chunk",
+}
+"""Descriptive names that --faults accepts in addition to the simulator's own."""
+
+_FAULTS_HELP = (
+    "Inject only these kinds of fault. An unknown name lists them all. Aliases: {}.".format(
+        ", ".join(f"{alias} ({name})" for alias, name in FAULT_ALIASES.items())
+    )
+)
+
 _NOT_REPEATED = ("seeds", "strikes", "jobs", "shrinks", "shrink_seconds", "as_json")
 """Options that the command for repeating a run replaces or does not need."""
 
@@ -57,7 +82,7 @@ def fault_names(
 
     if value is None:
         return None
-    names = tuple(name for name in value.split(",") if name)
+    names = tuple(FAULT_ALIASES.get(name, name) for name in value.split(",") if name)
     if unknown := [name for name in names if name not in FAULTS]:
         raise click.BadParameter(
             f"unknown fault {', '.join(unknown)}; choose from {', '.join(FAULTS)}"
@@ -95,7 +120,7 @@ def numbers(ctx: click.Context, param: click.Parameter, value: str | None) -> fr
 @click.option("--vary", "varied", is_flag=True,
               help="Derive the grid's size and replication from each seed.")  # fmt: skip
 @click.option("--faults", callback=fault_names, metavar="NAME,NAME",
-              help="Inject only these kinds of fault.")  # fmt: skip
+              help=_FAULTS_HELP)  # fmt: skip
 @click.option("--only", "strikes", callback=numbers, metavar="N,N",
               help="Inject only these numbered faults, to repeat a shrunk run.")  # fmt: skip
 @click.option("--jobs", type=click.IntRange(1, 256), default=os.cpu_count() or 1,

@@ -13,6 +13,7 @@ import click
 
 from filegrid.cli.commands.ls import local_time
 from filegrid.cli.common.connection import as_json, grid_paths, open_grid
+from filegrid.cli.common.headline import details, headline
 from filegrid.cli.common.output import counted, error_line, human_bytes, note, print_json, shown
 from filegrid.errors import IntegrityError, Unavailable
 
@@ -24,6 +25,14 @@ _SERVER_TITLES = (
     *("chunk server", "state", "rack", "address"),
     *("used", "free", "chunks", "cpu", "verified"),
 )
+
+_CHUNK_PROBLEMS = {
+    "under_replicated": "under-replicated",
+    "missing": "missing",
+    "corrupt": "corrupt",
+    "in_one_rack": "in one rack",
+    "repairing": "being repaired",
+}
 
 POLL_SECONDS = 2.0
 """The refresh interval of --watch, which is about how often chunk servers report their usage."""
@@ -81,27 +90,27 @@ def poll_status(grid: Grid) -> Iterator[dict[str, Any] | Unavailable]:
 def show_status(state: dict[str, Any]) -> None:
     leader = state["leader"] or "none (no changes are possible)"
     chunks = state["chunks"]
+    click.secho(shown(headline(state)), bold=True)
+    for sentence in details(state):
+        click.echo(shown(sentence))
+    click.echo()
     click.echo(f"grid    {state['grid_id']}")
     click.echo(f"leader  {leader}, epoch {state['epoch']}")
     click.echo(f"state   {state['condition']}")
     for reason in state["because"]:
         click.echo(f"        {shown(reason)}")
-    click.echo(f"files   {state['files']}, {human_bytes(state['bytes'])}")
-    others = [
-        f"{chunks[name]} {name.replace('_', '-')}"
-        for name in ("under_replicated", "missing", "corrupt", "in_one_rack", "repairing")
-        if chunks[name]
-    ]
+    click.echo(f"files   {state['files']} ({human_bytes(state['bytes'])})")
+    others = [f"{chunks[name]} {label}" for name, label in _CHUNK_PROBLEMS.items() if chunks[name]]
     counts = ", ".join([f"{chunks['healthy']} healthy", *others])
-    click.echo(f"chunks  {chunks['total']}: {counts}")
-    click.echo(f"rights  {permissions_line(state['rights'])}")
+    click.echo(f"chunks  {chunks['total']} ({counts})")
+    click.echo(f"access  {permissions_line(state['rights'])}")
     click.echo(f"release {releases(state)}")
     for one in state["upgrade"]["waits_for"]:
         click.echo(f"        the upgrade is waiting for {one['head']}: {one['reason']}")
     if state["backups"]["interval_seconds"]:
         click.echo(f"backups {backup_line(state['backups'])}")
     for work in state["work"]:
-        click.echo(work_line(work))
+        click.echo(f"task    {work_line(work)}")
     if state["heads"]:
         click.echo()
         rows = [
@@ -112,7 +121,7 @@ def show_status(state: dict[str, Any]) -> None:
     if state["health"]:
         click.echo()
         members = [(one["name"], one["role"], one["address"]) for one in state["health"]]
-        table(("health", "role", "address"), members)
+        table(("health node", "role", "address"), members)
     if state["verdicts"]:
         click.echo()
         for event in state["verdicts"]:
@@ -248,7 +257,7 @@ def finding_line(finding: Finding) -> str:
     since = f", for {finding.waiting_seconds:.0f} s" if finding.waiting_seconds else ""
     return (
         f"{path}: chunk {finding.index} is {trouble}: {replicas or 'no replica is known'}"
-        f" ({finding.wanted} wanted{since})"
+        f" (replication {finding.wanted}{since})"
     )
 
 
@@ -274,7 +283,9 @@ def show_summary(summary: Summary, ok: bool, verify: bool) -> None:
     troubles = ", ".join(
         f"{count} {trouble.value.replace('_', '-')}" for trouble, count in summary.troubles.items()
     )
-    click.echo(f"{looked_at}: {'all is well' if ok else troubles or 'not all is known'}")
+    click.echo(
+        f"{looked_at}: {'no problems found' if ok else troubles or 'the check is incomplete'}"
+    )
 
 
 def fsck_code(summary: Summary) -> int:
