@@ -383,7 +383,7 @@ def _epochs_ignored(patch: Patch) -> None:
 
 
 def _quotas_ignored(patch: Patch) -> None:
-    patch(Policies, "check_room", lambda policies, gains: None)
+    patch(Policies, "check_quotas", lambda policies, gains: None)
 
 
 def _changes_not_judged(patch: Patch) -> None:

@@ -5,10 +5,10 @@ chunk with its own row in the same content, so lookups by id, replication and ga
 treat it like any other chunk. Extent rows sort after all chunk rows:
 
 =========================  =====================================================================
-  position                 row
+position                   row
 =========================  =====================================================================
-  i, below 2^31            chunk i of the file
-  (i + 1) * 2^32 + b       the extent of chunk i that starts at 64 KiB block b (b >= -2^31)
+i, below 2^31              chunk i of the file
+(i + 1) * 2^32 + b         the extent of chunk i that starts at 64 KiB block b (b >= -2^31)
 =========================  =====================================================================
 """
 

@@ -198,13 +198,13 @@ class Settles(InlineCase):
     def test_idle(self) -> None:
         """An idle leader does not look for them all the time; what comes then settles, and what was
         there when all heads began anew."""
-        looks, look = list[float](), flusher.InlineFlusher._look
+        looks, look = list[float](), flusher.InlineFlusher._reload_backlog
 
         def note(one: flusher.InlineFlusher) -> None:
             looks.append(self.grid.clock.seconds())
             look(one)
 
-        self.patch(flusher.InlineFlusher, "_look", note)
+        self.patch(flusher.InlineFlusher, "_reload_backlog", note)
         self.grid.advance(60)
         self.assertLess(len(looks), 60)
         self.put("/a", b"first")

@@ -114,13 +114,13 @@ class Joining(HeadsCase):
         self.until_another_leads(leader)
         again = self.enroll(invitation, key)
         self.assertEqual((again.role, again.name), (first.role, first.name))
-        self.refused(invitation, "client ada: this invitation was used already")
+        self.refused(invitation, "client ada: this invitation has already been used")
 
     def test_late(self) -> None:
         """After its time it opens nothing, whatever the clocks of the machines say."""
         invitation = self.invite(Role.CLIENT, "ada", seconds=60)
         self.grid.advance(90)
-        self.refused(invitation, "client ada: this invitation ended 1 min ago")
+        self.refused(invitation, "client ada: this invitation expired 1 min ago")
 
     def test_revoked(self) -> None:
         """Whoever is revoked comes back by no invitation, used or not, and nor do his friends; a
@@ -256,5 +256,6 @@ class Joining(HeadsCase):
                 )
                 self.run_(link.call(head_pb2.Stat(path="/"), head_pb2.Stats, timeout_seconds=2))
             self.assertIn(
-                "opens nothing" if role is Role.CHUNK else "does not open", str(raised.exception)
+                "can only be used to join" if role is Role.CHUNK else "may not call",
+                str(raised.exception),
             )

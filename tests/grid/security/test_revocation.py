@@ -201,7 +201,7 @@ class Staying(RevokingCase):
         self.assertIn(advice, str(raised.exception))
 
     def test_oneself(self) -> None:
-        self.refused("ops", "issue another operator's")
+        self.refused("ops", "issue another operator certificate")
 
     def test_head(self) -> None:
         """Once it has no vote it may go, and the others have nothing to do with it any more."""

@@ -197,7 +197,7 @@ class Links(AttributesCase):
         """A link out of the grid, to nothing, or to itself is an error that says so."""
         self.link("/out", "../etc/passwd")
         self.link("/absolute", "/out")
-        self.link("/circle", "too many levels")
+        self.link("/circle", "circle")
         self.link("/dangling", "nothing")
         for name in ("out", "absolute", "dangling"):
             self.assertRaises(NoSuchPath, self.read, f"/{name}")
