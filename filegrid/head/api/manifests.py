@@ -132,13 +132,13 @@ class ManifestHandlers:
         """Fill in a manifest page, or raise Busy if the client must wait for a flush or merge."""
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
         pending = self._fill(seen, caller, page, request, content_id, first_index, limit)
-        if pending == "chunks":
+        if pending == "flush":
             self._flusher.prioritize(content_id)
             raise Busy(
                 "the file's inline data is being flushed to the chunk servers",
                 retry_after_seconds=FLUSH_RETRY_SECONDS,
             )
-        if pending == "wholes":
+        if pending == "merge":
             self._wholes.need(content_id)
             raise Busy(
                 "the file's extents are being merged so that this client can read it",
@@ -184,9 +184,9 @@ class ManifestHandlers:
             }
         was_flushed = None in contents.values()  # by the apply thread, during this read
         if was_flushed or (contents and not request.takes_data):
-            return "chunks"
+            return "flush"
         if not request.knows_parts and any(chunk.layout is ChunkLayout.EXTENTS for chunk in chunks):
-            return "wholes"
+            return "merge"
         if is_opened and len(chunks) == 1 and chunks[0].layout is ChunkLayout.STORED and not more:
             self._inline_cache.missed(content_id, chunks[0])
         for index, chunk in enumerate(chunks, first_index):
