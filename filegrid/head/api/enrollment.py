@@ -25,7 +25,7 @@ from filegrid.net.pki.certificates import (
     is_chain,
 )
 from filegrid.net.pki.intermediate_ca import Delegate
-from filegrid.net.pki.invitation import LATER
+from filegrid.net.pki.invitation import GRACE
 from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import frame_pb2, values_pb2
 from filegrid.protocol.wire import joining_pb2 as wire
@@ -93,7 +93,7 @@ class EnrollmentHandlers:
         delegate = find_delegate(self._namespace)
         if delegate is None or now >= delegate.certificate.not_valid_after_utc:
             return wire.Invited()
-        last = min(now + lasts + LATER, delegate.certificate.not_valid_after_utc)
+        last = min(now + lasts + GRACE, delegate.certificate.not_valid_after_utc)
         certificate = delegate.invite(public, last)
         expect = wire.Expect(
             invitation=bytes.fromhex(identity_of(certificate).name),
