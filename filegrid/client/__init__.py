@@ -48,12 +48,12 @@ _MODULE_OF = {
     "Work": "filegrid.client.core.runner",
     "connect": "filegrid.client.blocking",
     "event_text": "filegrid.client.admin.status",
-    "findable": "filegrid.client.core.paths",
     "good_replicas": "filegrid.client.tools.fsck",
     "invite": "filegrid.client.tools.enrollment",
-    "normal": "filegrid.client.core.paths",
+    "lookup_path": "filegrid.client.core.paths",
+    "normalize_path": "filegrid.client.core.paths",
+    "path_text": "filegrid.client.core.paths",
     "revoke": "filegrid.client.tools.enrollment",
-    "text_of": "filegrid.client.core.paths",
     "visit_all": "filegrid.client.transfer_report",
 }
 
@@ -134,12 +134,12 @@ __all__ = [
     "Work",
     "connect",
     "event_text",
-    "findable",
     "good_replicas",
     "invite",
-    "normal",
+    "lookup_path",
+    "normalize_path",
+    "path_text",
     "revoke",
-    "text_of",
     "visit_all",
 ]
 

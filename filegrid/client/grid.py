@@ -74,7 +74,7 @@ class GridClient(FileClient):
             session=Session(runtime, identity, heads, timeout_seconds, elapsed_seconds),
             pool=pool,
             digests=digests,
-            nearness=Proximity(runtime.clock, rack),
+            proximity=Proximity(runtime.clock, rack),
             short_circuit=ShortCircuit(runtime, pool, digests),
             unreadable=ServerBackoff(runtime.clock),
             unwritable=ServerBackoff(runtime.clock),

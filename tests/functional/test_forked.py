@@ -47,5 +47,5 @@ class Workers(RealGrid):
         )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         error, count = done.stdout.splitlines()
-        self.assertIn("connect again in this one", error)
+        self.assertIn("connect again in the child process", error)
         self.assertEqual(count, "12")

@@ -72,8 +72,8 @@ class MajorityLost(RealGrid):
         begun = time.monotonic()
         for arguments in (("mkdir", "/never"), ("rm", "/before")):
             said = self.fails(*arguments)
-            self.assertIn("no head leads", said)
-            self.assertIn("a majority of the heads has to run", said)
+            self.assertIn("the grid has no leader", said)
+            self.assertIn("a majority of the heads must be running", said)
             self.assertEqual(said.count("127.0.0.1:"), 2)  # those that are down
         self.assertLess(time.monotonic() - begun, 30)
         self.assertIn("no head leads", self.fails("status"))

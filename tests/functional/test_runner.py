@@ -154,7 +154,7 @@ class ReactorThreadTests(SynchronousTestCase):
             except ValueError as error:
                 print(error)
         """)
-        self.assertIn("wait for itself", printed)
+        self.assertIn("would deadlock", printed)
 
     def test_interrupt(self) -> None:
         """Ctrl-C cancels what is under way, waits for it to end, and is raised; so does whatever

@@ -57,7 +57,7 @@ class Draft:
         )
 
     @property
-    def goes_on(self) -> bool:
+    def is_sequential(self) -> bool:
         """Whether all writes extend the base without a gap, as in an append or a new file."""
         if len(self.written) > 1 or self.base_bytes not in (0, self._first_size):
             return False
@@ -107,7 +107,7 @@ class Draft:
                 await self._keep(piece, at)
                 at += len(piece)
 
-    def let_go(self, start: int, end: int) -> None:
+    def drop_clean(self, start: int, end: int) -> None:
         """Drop the unmodified parts of a range from the scratch file."""
         for at, until, is_written in [*self.written.split(start, end)]:
             if not is_written:

@@ -69,7 +69,7 @@ class Publication:
         draft = self._draft
         if self._upload is None:
             session = await self._context.session.opened()
-            if draft.written.size <= session.chunk_bytes or not draft.goes_on:
+            if draft.written.size <= session.chunk_bytes or not draft.is_sequential:
                 return
             self._upload = await self._start_sequential()
         while draft.size - self.sent > self._upload.next_bytes:
@@ -87,14 +87,14 @@ class Publication:
         upload, draft = self._upload, self._draft
         if upload is None:
             upload = self._upload = (
-                await self._start_sequential() if draft.goes_on else await self._revise()
+                await self._start_sequential() if draft.is_sequential else await self._revise()
             )
         if self._ranges is None:
             self._ranges = self._rest(upload)
         for start, end in self._ranges:
             await self._send(upload, start, end, last=end == draft.size)
             for range_ in self._arrived():
-                draft.let_go(*range_)
+                draft.drop_clean(*range_)
         return await upload.publish(
             replace=replace, base_version=base_version, passing=passing, path=path
         )

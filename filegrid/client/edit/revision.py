@@ -38,8 +38,8 @@ class RevisionBase(AppendBase):
         )
         return self.new_size - new
 
-    def tell(self, origin: ChunkOrigin) -> None:
-        origin.kept.extend(self.told)
+    def record_in(self, origin: ChunkOrigin) -> None:
+        origin.kept.extend(self.kept_ids)
 
     def continue_in(self, request: Publish, chunks: list[Chunk], whole: Digest) -> list[Digest]:
         request.inherited_chunks = len(self.digests)
@@ -75,7 +75,7 @@ async def plan_revision(content: Content, touched: Collection[int], new_size: in
         chunk_bytes=stat.chunk_bytes,
         replication=stat.replication,
         digests=digests,
-        told=()
+        kept_ids=()
         if shared > MAX_LISTED_IDS
         else [b"" if place in places else one for place, one in enumerate(ids)],
         places=sorted(places),

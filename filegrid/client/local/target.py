@@ -57,7 +57,7 @@ class SmallFile:
     data: Bytes
     overwrite: bool
     token: str
-    like: TargetOptions = DEFAULT_OPTIONS
+    options: TargetOptions = DEFAULT_OPTIONS
 
 
 def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:
@@ -79,7 +79,9 @@ def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:
 def _begin_small(file: SmallFile) -> LocalTarget | GridError | Literal[False]:
     """Write a small file's data to its part file. Return False for a device or pipe."""
     try:
-        target = LocalTarget(file.path, overwrite=file.overwrite, token=file.token, like=file.like)
+        target = LocalTarget(
+            file.path, overwrite=file.overwrite, token=file.token, options=file.options
+        )
         try:
             target.write([file.data], 0)
         except GridError:
@@ -118,11 +120,11 @@ def publish(targets: Sequence[LocalTarget]) -> dict[LocalTarget, GridError]:
 
 
 def open_target(
-    path: Path, *, overwrite: bool, token: str, like: Like = DEFAULT_OPTIONS
+    path: Path, *, overwrite: bool, token: str, options: TargetOptions = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
     """Open the destination of a download: a new file, or an existing device or pipe."""
     try:
-        return LocalTarget(path, overwrite=overwrite, token=token, like=like)
+        return LocalTarget(path, overwrite=overwrite, token=token, options=options)
     except _IsStreamError:
         with local_errors(path):
             return path.open("wb", buffering=0)
@@ -160,24 +162,24 @@ class LocalTarget:
     """
 
     def __init__(
-        self, path: Path, *, overwrite: bool, token: str, like: Like = DEFAULT_OPTIONS
+        self, path: Path, *, overwrite: bool, token: str, options: TargetOptions = DEFAULT_OPTIONS
     ) -> None:
         self.path = path
         self._overwrite = overwrite
-        self._like = like
+        self._options = options
         self._size = 0
         self.is_resumed = False
         self._lock = threading.Lock()
         with local_errors(path):
-            self._file, mode = _existing(path, follow=not like.is_exact)
+            self._file, mode = _existing(path, follow=not options.is_exact)
             if mode is not None:
                 self._refuse(mode)
-            self._temporary = self._file.parent / partial_name(path.name, like.resumes or token)
+            self._temporary = self._file.parent / partial_name(path.name, options.resumes or token)
             # The new file keeps the permissions of the one that it replaces.
             final = mode & 0o777 if mode is not None and stat.S_ISREG(mode) else None
-            if like.is_exact and like.mode is not None:
-                final = like.mode
-            usual = 0o666 if like.mode is None else like.mode
+            if options.is_exact and options.mode is not None:
+                final = options.mode
+            usual = 0o666 if options.mode is None else options.mode
             self._fd = self._open(token, usual if final is None else 0o600)
             if final is not None:
                 try:
@@ -187,7 +189,7 @@ class LocalTarget:
                     raise
 
     def _open(self, token: str, mode: int) -> int:
-        if self._like.resumes:
+        if self._options.resumes:
             left = old_partial(self._temporary)
             if left is not None:
                 self.is_resumed = True
@@ -220,7 +222,7 @@ class LocalTarget:
             if self._fd < 0:
                 return
             self._size = max(self._size, offset + sum(map(len, pieces)))
-            if self.is_resumed or not self._like.is_exact:
+            if self.is_resumed or not self._options.is_exact:
                 pwrite_all(self._fd, pieces, offset)
                 return
             for start, run in without_holes(pieces, offset):
@@ -244,8 +246,8 @@ class LocalTarget:
         with self._lock, local_errors(self.path):
             if os.fstat(self._fd).st_size < self._size:  # it ends with a hole
                 os.ftruncate(self._fd, self._size)
-            if self._like.is_exact and self._like.modified_ns is not None:
-                os.utime(self._fd, ns=(time.time_ns(), self._like.modified_ns))
+            if self._options.is_exact and self._options.modified_ns is not None:
+                os.utime(self._fd, ns=(time.time_ns(), self._options.modified_ns))
             os.fsync(self._fd)
 
     def appear(self) -> None:
@@ -265,7 +267,7 @@ class LocalTarget:
         """
         with self._lock:
             if self._fd >= 0:
-                if not (keeps and self._like.resumes):
+                if not (keeps and self._options.resumes):
                     with suppress(OSError):
                         self._temporary.unlink()
                 os.close(self._fd)
@@ -288,7 +290,7 @@ class LocalTarget:
         """Raise an error if the existing entry, which has this mode, must not be replaced."""
         if stat.S_ISDIR(mode):
             raise IsAFolder("the local path is a folder", str(self.path))
-        if not stat.S_ISREG(mode) and not self._like.is_exact:
+        if not stat.S_ISREG(mode) and not self._options.is_exact:
             raise _IsStreamError
         if not self._overwrite:
             raise self._exists()

@@ -39,7 +39,7 @@ class ChunkReader:
         self._part = part
         self._at = start
         self._end = end
-        self._patience = context.session.patience()
+        self._retry_budget = context.session.retry_budget()
         self._tried: list[ReplicaSource] = []
         self._placed: LocatedChunk
         self._source: ReplicaSource | None = None
@@ -54,12 +54,12 @@ class ChunkReader:
         :raises ExtentsMerged: if the extent is no longer part of the chunk.
         :raises TicketRefused: if the servers keep refusing the leader's tickets.
         """
-        self._patience.renew()  # the caller's time between reads does not count
+        self._retry_budget.renew()  # the caller's time between reads does not count
         while self._at < self._end:
             source = self._source or await self._begin()
             try:
                 self._source, blocks = await self._context.hedges.next(
-                    source, self._another, self._patience
+                    source, self._another, self._retry_budget
                 )
             except TicketRefused as refusal:
                 self._source = None
@@ -67,7 +67,7 @@ class ChunkReader:
                 continue
             except GridError:
                 self._source = None
-                if not self._patience.left_seconds:
+                if not self._retry_budget.left_seconds:
                     raise self._gave_up() from None
                 continue
             self._refusals = 0
@@ -135,7 +135,7 @@ class ChunkReader:
         self._context.runtime.random.shuffle(usable)
 
         def merit(replica: wire.Replica) -> tuple[int, bool, int, bool, bool]:
-            steps, is_far = self._context.nearness.distance(replica.server, replica.rack)
+            steps, is_far = self._context.proximity.distance(replica.server, replica.rack)
             is_avoided, is_distant = replica.server in avoided, replica.server in distant
             return _USABLE[replica.state], is_avoided, steps, is_distant, is_far
 
@@ -181,7 +181,7 @@ class ChunkReader:
                 self._path,
                 advice="restore the file from another copy",
             )
-        if not await self._patience.pause():
+        if not await self._retry_budget.pause():
             raise self._gave_up()
         self._manifest.forget(self._index)
         self._tried = [source for source in self._tried if source.asked in corrupt]

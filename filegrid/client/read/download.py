@@ -60,16 +60,16 @@ async def to_path(
     :raises GridError: if the download fails. An existing file is left unchanged.
     """
     runtime = saves.runtime
-    like = TargetOptions(content.stat.mode, content.stat.dated_ns, is_exact)
+    options = TargetOptions(content.stat.mode, content.stat.dated_ns, is_exact)
     if content.stat.size <= SMALL_BYTES:
         data = await content.pread(0, content.stat.size)
         await _check(content)
-        if await saves.save(SmallFile(path, data, overwrite, new_token(runtime), like)):
+        if await saves.save(SmallFile(path, data, overwrite, new_token(runtime), options)):
             moved(len(data))
             return
     if is_exact and content.stat.chunk_count > 1:
-        like = like._replace(resumes=content.stat.digest[:TOKEN_LETTERS])
-    target = await open_for(runtime, path, overwrite=overwrite, like=like)
+        options = options._replace(resumes=content.stat.digest[:TOKEN_LETTERS])
+    target = await open_for(runtime, path, overwrite=overwrite, options=options)
     if isinstance(target, LocalTarget):
         try:
             if not is_exact and content.stat.size >= CLEAN_UP_BYTES:
@@ -89,12 +89,12 @@ async def to_path(
 
 
 async def open_for(
-    runtime: Runtime, path: Path, *, overwrite: bool, like: Like = DEFAULT_OPTIONS
+    runtime: Runtime, path: Path, *, overwrite: bool, options: TargetOptions = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
     """Run :func:`open_target` in a thread, and clean up its result if the caller is cancelled."""
     token = new_token(runtime)
     opening = runtime.threads.run(
-        lambda: open_target(path, overwrite=overwrite, token=token, like=like)
+        lambda: open_target(path, overwrite=overwrite, token=token, options=options)
     )
     return await release_if_cancelled(opening, _discard)
 

@@ -76,7 +76,7 @@ class Hedges:
         return {server for server, count in self._outstanding.items() if count}
 
     async def next(
-        self, first: S, another: Callable[[set[str]], S | None], patience: RetryBudget
+        self, first: S, another: Callable[[set[str]], S | None], retry_budget: RetryBudget
     ) -> tuple[S, _Blocks]:
         """Read the next blocks, hedging if `first` is late. Return the winning source and its
         blocks.
@@ -90,7 +90,7 @@ class Hedges:
             return first, await answer
         self._tokens = min(MAX_HEDGE_BURST, self._tokens + HEDGE_FRACTION)
         race = _Race(self._clock.seconds(), first, answer)
-        check = partial(self._late, race, another, patience, current())
+        check = partial(self._late, race, another, retry_budget, current())
         race.timer = self._clock.callLater(MIN_LATE_SECONDS, check)
         won = await race.over
         for source, owed in race.left.items():
@@ -102,7 +102,7 @@ class Hedges:
         self,
         race: _Race[S],
         another: Callable[[set[str]], S | None],
-        patience: RetryBudget,
+        retry_budget: RetryBudget,
         trace: Trace | None,
     ) -> None:
         """Check a race that has no winner yet, and start a hedged read if one is due.
@@ -114,8 +114,8 @@ class Hedges:
         moved_bytes = sum(source.moved_bytes for source in race.left)
         if moved_bytes != race.moved_bytes:
             race.moved_bytes = moved_bytes
-            patience.renew()
-        if not patience.left_seconds:
+            retry_budget.renew()
+        if not retry_budget.left_seconds:
             race.fail(Failure(DeadlineExceeded("no data arrived before the timeout")))
             return
         received_bytes = sum(source.received_bytes for source in race.left)
@@ -134,8 +134,8 @@ class Hedges:
             leave(token)
         if not race.over.called:
             seconds = late_at - now if late_at > now else MIN_LATE_SECONDS
-            check = partial(self._late, race, another, patience, trace)
-            race.timer = self._clock.callLater(min(seconds, patience.left_seconds), check)
+            check = partial(self._late, race, another, retry_budget, trace)
+            race.timer = self._clock.callLater(min(seconds, retry_budget.left_seconds), check)
 
     async def close(self) -> None:
         """Stop waiting for late replicas."""

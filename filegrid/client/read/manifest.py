@@ -84,12 +84,12 @@ class Manifest:
         first_page: wire.ManifestPage | None = None,
         *,
         takes_data: bool = False,
-        patience: RetryBudget | None = None,
+        retry_budget: RetryBudget | None = None,
     ) -> None:
         self._session = session
         self._stat = stat
         self._takes_data = takes_data
-        self._patience = patience
+        self._retry_budget = retry_budget
         self._pages: LruCache[int, wire.ManifestPage] = LruCache(MAX_PAGES)
         if first_page is not None and not first_page.more:
             with suppress(IntegrityError):  # refetch the page, so that the reader gets the error
@@ -180,7 +180,7 @@ class Manifest:
             takes_data=self._takes_data,
         )
         return self._checked(
-            first, await self._session.call(request, wire.ManifestPage, self._patience)
+            first, await self._session.call(request, wire.ManifestPage, self._retry_budget)
         )
 
     def _checked(self, first: int, page: wire.ManifestPage) -> wire.ManifestPage:

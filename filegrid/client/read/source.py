@@ -128,7 +128,7 @@ class ReplicaSource:
             self._context.report(server, error)
 
     def _note_latency(self, seconds: float) -> None:
-        self._context.nearness.note(self.server, seconds)
+        self._context.proximity.note(self.server, seconds)
         if reason := self._context.latencies.note(self.server, seconds):
             self._context.unreadable.add([self.server])
             self._context.report_slow(self.server, reason)

@@ -44,9 +44,9 @@ async def wait_for_level(session: Session, level: Level) -> None:
 
     :raises UnsupportedVersion: if a head does not support it; the error names that head.
     """
-    patience = session.patience()
+    retry_budget = session.retry_budget()
     while not await heads_support(session, level):
-        status = await session.call(GetStatus(), Status, patience)
+        status = await session.call(GetStatus(), Status, retry_budget)
         for one in status.upgrade.waits_for:
             raise UnsupportedVersion(
                 f"this operation must be supported by all heads ({one.reason})",
@@ -54,7 +54,7 @@ async def wait_for_level(session: Session, level: Level) -> None:
                 advice="upgrade this head or remove it from the grid",
             )
         leader_is_old = status.leader and status.upgrade.latest_level < level
-        if leader_is_old or not await patience.pause():
+        if leader_is_old or not await retry_budget.pause():
             raise UnsupportedVersion(
                 "the leader runs a release that does not support this operation",
                 advice=f"upgrade the heads to release {RELEASES[LATEST]} or later",

@@ -77,7 +77,7 @@ class HeadLinks(NoService):
                     return dialler.address, dialler.link
         return None
 
-    async def link(self, patience: RetryBudget) -> tuple[Address, Link]:
+    async def link(self, retry_budget: RetryBudget) -> tuple[Address, Link]:
         """Wait for a connection, and return the connected head that is most likely to lead.
 
         :raises Unavailable: if no connection comes up within the retry budget.
@@ -93,13 +93,13 @@ class HeadLinks(NoService):
             rejections = [trouble for trouble in troubles if isinstance(trouble, _REJECTIONS)]
             if 2 * len(rejections) > len(troubles):  # the other heads would reject it too
                 raise rejections[0]
-            if not patience.left_seconds:
+            if not retry_budget.left_seconds:
                 why = "; ".join(self.away())
                 raise DeadlineExceeded(
                     f"no head can be reached ({why})", advice="check that the grid is running"
                 )
             with part("connecting to a head"):
-                await self._any_up(min(POLL_SECONDS, patience.left_seconds))
+                await self._any_up(min(POLL_SECONDS, retry_budget.left_seconds))
 
     def learn(self, address: Address, error: GridError) -> None:
         """Record that a call to the head at `address` failed, so that another head is tried

@@ -140,25 +140,25 @@ class Session:
         if best is not None:
             self._heads.learn(best[0], Unavailable("the head does not know the current leader"))
 
-    def patience(self) -> RetryBudget:
+    def retry_budget(self) -> RetryBudget:
         return RetryBudget(self.runtime, self.timeout_seconds)
 
     async def call(
-        self, request: Message, answer: type[Answer], patience: RetryBudget | None = None
+        self, request: Message, answer: type[Answer], retry_budget: RetryBudget | None = None
     ) -> Answer:
         """Send a read-only or idempotent request, retrying as needed.
 
         :raises Unavailable: if no head served it within the retry budget.
         :raises GridError: if the head returned an error.
         """
-        return await self._send(request, answer, patience or self.patience(), None)
+        return await self._send(request, answer, retry_budget or self.retry_budget(), None)
 
     async def change(
         self,
         request: Message,
         answer: type[Answer],
         session: OpenedSession | None = None,
-        patience: RetryBudget | None = None,
+        retry_budget: RetryBudget | None = None,
         *,
         fail_if_busy: bool = False,
     ) -> Answer:
@@ -170,11 +170,11 @@ class Session:
         :raises Unavailable: if it certainly reached no head.
         :raises GridError: if the head returned an error.
         """
-        patience = patience or self.patience()
+        retry_budget = retry_budget or self.retry_budget()
         session = session or await self.opened()
         once = session.once()
         try:
-            return await self._send(request, answer, patience, once, fail_if_busy)
+            return await self._send(request, answer, retry_budget, once, fail_if_busy)
         except OutcomeUnknown:
             # Either the session has expired or the head was slow, so renew it before the next
             # change. Do not drop it: uploads in flight need it while it is valid.
@@ -191,7 +191,7 @@ class Session:
         Busy is returned without waiting. If the call fails, each change is retried individually
         under its original sequence number.
         """
-        patience = self.patience()
+        retry_budget = self.retry_budget()
         numbers = [session.once() for _ in requests]
         found: list[Answer | GridError] = []
 
@@ -200,13 +200,13 @@ class Session:
             request, once = requests[index], numbers[index]
             try:
                 found[index] = await self._send(
-                    request, answer, patience, once, True, maybe_applied
+                    request, answer, retry_budget, once, True, maybe_applied
                 )
             except GridError as error:
                 found[index] = error
 
         try:
-            found += await self._send_batch(requests, answer, numbers, patience)
+            found += await self._send_batch(requests, answer, numbers, retry_budget)
             await gather(
                 retry_alone(index, one)
                 for index, one in enumerate(found)
@@ -338,11 +338,13 @@ class Session:
         requests: Sequence[Message],
         answer: type[Answer],
         numbers: Sequence[wire.Once],
-        patience: RetryBudget,
+        retry_budget: RetryBudget,
     ) -> list[Answer | GridError]:
         """Send a batch to one head, once. If the call fails, each change gets that error."""
-        address, link = self._heads.best() or await self._heads.link(patience)
-        timeout_seconds = min(ATTEMPT_SECONDS, patience.left_seconds / 2)  # a batch takes longer
+        address, link = self._heads.best() or await self._heads.link(retry_budget)
+        timeout_seconds = min(
+            ATTEMPT_SECONDS, retry_budget.left_seconds / 2
+        )  # a batch takes longer
         try:
             found = await self._batcher.call_together(link, requests, numbers, timeout_seconds)
         except GridError as error:
@@ -358,7 +360,7 @@ class Session:
         self,
         request: Message,
         answer: type[Answer],
-        patience: RetryBudget,
+        retry_budget: RetryBudget,
         once: wire.Once | None,
         fail_if_busy: bool = False,
         maybe_applied: bool = False,
@@ -374,12 +376,12 @@ class Session:
         work_seconds = request.ByteSize() / WORK_BYTES if is_long else 0.0
         while True:
             try:
-                address, link = self._heads.best() or await self._heads.link(patience)
+                address, link = self._heads.best() or await self._heads.link(retry_budget)
             except Unavailable as unreachable:
                 if not maybe_applied:
                     raise
                 raise self._final_error(request, unreachable, maybe_applied) from None
-            timeout_seconds = min(attempt_seconds, patience.left_seconds) + work_seconds
+            timeout_seconds = min(attempt_seconds, retry_budget.left_seconds) + work_seconds
             asked_at = self.runtime.clock.seconds()
             try:
                 if packed is None:
@@ -407,12 +409,12 @@ class Session:
                 worked_seconds = min(waited_seconds, work_seconds)
                 work_seconds -= worked_seconds
                 # A call outlasts its timeout only if data was flowing over a slow link.
-                patience.extend(worked_seconds + max(0.0, waited_seconds - timeout_seconds))
+                retry_budget.extend(worked_seconds + max(0.0, waited_seconds - timeout_seconds))
                 if isinstance(error, DeadlineExceeded):
                     attempt_seconds = min(2 * attempt_seconds, ATTEMPT_SECONDS)
                 if not isinstance(error, NotLeader):
                     last_error = error
-                if not await patience.pause(error.retry_after_seconds):
+                if not await retry_budget.pause(error.retry_after_seconds):
                     if isinstance(error, NotLeader) and error.leader:
                         error = last_error or error  # the leader's own error is more useful
                     raise self._final_error(request, error, maybe_applied) from None

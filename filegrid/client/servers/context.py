@@ -54,7 +54,7 @@ class ClientContext:
     """Servers that recently failed a write. Only these may cost a new chunk a replica (R16)."""
     short_circuit: ShortCircuit
     digests: DigestCache
-    nearness: Proximity
+    proximity: Proximity
     latencies: Latencies = field(default_factory=Latencies)
     complaints: set[Deferred[None]] = field(default_factory=set)
     reported: dict[str, float] = field(default_factory=dict)
@@ -62,21 +62,21 @@ class ClientContext:
     spool: Spool = field(default_factory=Spool)
     fetches: ReadBatcher = field(init=False)
     ranges: RangeBatcher = field(init=False)
-    ways: Routes = field(init=False)
+    routes: Routes = field(init=False)
     hedges: Hedges = field(init=False)
     placement: Placement = field(init=False)
-    small_writes: WriteBatcher = field(init=False)
+    write_batcher: WriteBatcher = field(init=False)
     lookups: LookupBatcher = field(init=False)
 
     def __post_init__(self) -> None:
         # These fields derive from the others, and the dataclass is frozen.
         object.__setattr__(self, "fetches", ReadBatcher(self.runtime.clock, self.pool))
         object.__setattr__(self, "ranges", RangeBatcher(self.runtime.clock, self.pool))
-        object.__setattr__(self, "ways", Routes(self.runtime.clock))
+        object.__setattr__(self, "routes", Routes(self.runtime.clock))
         object.__setattr__(self, "hedges", Hedges(self.runtime.clock, self.latencies))
-        placement = Placement(self.session, self.unwritable, self.nearness, self.ways)
+        placement = Placement(self.session, self.unwritable, self.proximity, self.routes)
         object.__setattr__(self, "placement", placement)
-        object.__setattr__(self, "small_writes", WriteBatcher(placement, self.pool, self.report))
+        object.__setattr__(self, "write_batcher", WriteBatcher(placement, self.pool, self.report))
         object.__setattr__(self, "lookups", LookupBatcher(self.session))
 
     def acting_for(self, access_key: str) -> ClientContext:
@@ -90,7 +90,7 @@ class ClientContext:
     async def end_own(self) -> None:
         """Fail this context's requests in flight, and leave the shared connections open."""
         await self.hedges.close()
-        await self.small_writes.close()
+        await self.write_batcher.close()
         await self.fetches.close()
         await self.ranges.close()
         await self.lookups.close()

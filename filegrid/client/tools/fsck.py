@@ -239,9 +239,9 @@ class Fsck:
 
     async def _wait_for_reports(self) -> None:
         """Wait until all servers have reported to a new leader: unknown is not missing (R18)."""
-        patience = self._context.session.patience()
+        retry_budget = self._context.session.retry_budget()
         while (await self._deficits(b"", 1)).locations_incomplete:
-            if not await patience.pause():
+            if not await retry_budget.pause():
                 self.summary.incomplete = True
                 return
 
@@ -388,7 +388,7 @@ async def stored_manifest(client: GridClient, stat: Stat) -> Manifest:
     if last >= 0 and (await manifest.placed(last)).data:
         with suppress(Unavailable):
             soon = Manifest(
-                session, stat, patience=RetryBudget(client.context.runtime, FLUSH_WAIT_SECONDS)
+                session, stat, retry_budget=RetryBudget(client.context.runtime, FLUSH_WAIT_SECONDS)
             )
             await soon.placed(last)
             return soon
@@ -423,7 +423,7 @@ async def _ask(
         verify=verify,
         tickets=tickets if any(tickets) else (),
     )
-    patience = client.context.session.patience()
+    retry_budget = client.context.session.retry_budget()
     while True:
         try:
             answer = await client.context.pool.ask(
@@ -435,7 +435,7 @@ async def _ask(
                 ),
             )
         except Busy as error:
-            if not await patience.pause(error.retry_after_seconds):
+            if not await retry_budget.pause(error.retry_after_seconds):
                 return ()
         except TicketRefused:
             raise

@@ -40,13 +40,13 @@ class Placement:
     """The state that all allocators of a client share.
 
     :ivar unwritable: servers that recently failed a write.
-    :ivar ways: the known pairs of servers that cannot reach each other.
+    :ivar routes: the known pairs of servers that cannot reach each other.
     """
 
     session: Session
     unwritable: ServerBackoff
-    nearness: Proximity
-    ways: Routes
+    proximity: Proximity
+    routes: Routes
 
 
 class Allocator:
@@ -54,7 +54,8 @@ class Allocator:
 
     :param replication: the number of replicas of each chunk; 0 follows the folder's policy.
     :param spread: the failure domain to spread over; None follows the folder's policy.
-    :ivar least_replicas: how many replicas must be durable before a chunk counts as stored (R16).
+    :ivar required_replicas: how many replicas must be durable before a chunk counts as stored
+        (R16).
     """
 
     def __init__(
@@ -67,7 +68,7 @@ class Allocator:
     ) -> None:
         self.session = session
         self.replication = replication
-        self.least_replicas = min(replication or session.replication, session.min_replicas)
+        self.required_replicas = min(replication or session.replication, session.min_replicas)
         self._placement = placement
         self._path = path
         self._spread = spread
@@ -113,14 +114,19 @@ class Allocator:
         avoided = self._placement.unwritable.servers()
         if avoided:
             try:
-                patience = RetryBudget(calls.runtime, EXCLUDE_SECONDS)
-                return await self._ask(path, count, length, avoided, patience)
+                retry_budget = RetryBudget(calls.runtime, EXCLUDE_SECONDS)
+                return await self._ask(path, count, length, avoided, retry_budget)
             except (NoSpace, Unavailable):
                 self._placement.unwritable.clear()  # a failed server is better than none
-        return await self._ask(path, count, length, (), calls.patience())
+        return await self._ask(path, count, length, (), calls.retry_budget())
 
     async def _ask(
-        self, path: str, count: int, length: int, exclude: Collection[str], patience: RetryBudget
+        self,
+        path: str,
+        count: int,
+        length: int,
+        exclude: Collection[str],
+        retry_budget: RetryBudget,
     ) -> tuple[list[Sequence[wire.Target]], PlacementRule]:
         calls = self._placement.session
         request = wire.Allocate(
@@ -131,10 +137,10 @@ class Allocator:
             exclude=sorted(exclude),
             path=path,
             spread=self._spread,
-            rack=self._placement.nearness.rack,
+            rack=self._placement.proximity.rack,
         )
         try:
-            answer = await calls.call(request, wire.Allocation, patience)
+            answer = await calls.call(request, wire.Allocation, retry_budget)
         except InvalidPath:  # a subclass of InvalidRequest, but unrelated to the session
             raise
         except SESSION_ENDED as error:
@@ -149,9 +155,9 @@ class Allocator:
             list(targets.targets) for targets in answer.chunks if targets.targets
         ]
         for one in answer.apart:
-            self._placement.ways.learn(one.server, one.other)
+            self._placement.routes.learn(one.server, one.other)
         if answer.replication:
-            self.least_replicas = min(answer.replication, self.session.min_replicas)
+            self.required_replicas = min(answer.replication, self.session.min_replicas)
         if not placed:
             raise Unavailable("the leader returned no chunk servers for a new chunk", self._path)
         return placed, PlacementRule(answer.replication, answer.spread)

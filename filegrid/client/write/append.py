@@ -59,7 +59,7 @@ class AppendBase:
     blocks: bytes = b""
     before: Sequence[OriginPart] = ()
     takes_parts: bool = False
-    told: Sequence[bytes] = ()
+    kept_ids: Sequence[bytes] = ()
 
     @property
     def kept_chunks(self) -> int:
@@ -75,11 +75,11 @@ class AppendBase:
         """The total number of reused bytes."""
         return len(self.digests) * self.chunk_bytes + self.kept_bytes
 
-    def tell(self, origin: ChunkOrigin) -> None:
+    def record_in(self, origin: ChunkOrigin) -> None:
         """Record the reused chunks in the header that all new chunks share."""
         if self.digests:
             origin.inherited_chunk_id, origin.inherited_chunks = self.last_id, len(self.digests)
-        origin.kept.extend(self.told)
+        origin.kept.extend(self.kept_ids)
 
     def describe(self, added: ChunkHasher) -> ChunkOrigin:
         """Return the header fields of the new extent."""
@@ -141,7 +141,7 @@ async def plan_append(context: ClientContext, content: Content, *, takes_parts: 
         blocks=blocks,
         before=before,
         takes_parts=takes_parts,
-        told=ids if has_rewritten_chunks(ids) else (),
+        kept_ids=ids if has_rewritten_chunks(ids) else (),
     )
 
 

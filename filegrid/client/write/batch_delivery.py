@@ -31,7 +31,7 @@ class BatchDelivery(ReplyCollector[str, Mapping[ChunkId, GridError], None]):
     A late server counts as failed (R16). The sender decides whether the remaining replicas suffice.
 
     :param sent: the pending reply of each server.
-    :param least_replicas: the required number of replicas. Lateness is measured once this many
+    :param required_replicas: the required number of replicas. Lateness is measured once this many
         servers have stored the whole batch. If too few remain for that, the last one is measured
         against the rest.
     :ivar outcomes: the outcome for each server that has replied or is late.
@@ -41,11 +41,11 @@ class BatchDelivery(ReplyCollector[str, Mapping[ChunkId, GridError], None]):
         self,
         clock: IReactorTime,
         sent: Mapping[str, Deferred[Mapping[ChunkId, GridError]]],
-        least_replicas: int,
+        required_replicas: int,
     ) -> None:
         super().__init__()
         self._clock = clock
-        self._least_replicas = least_replicas
+        self._required_replicas = required_replicas
         self._begun_at = clock.seconds()
         self._succeeded = 0  # the number of servers that stored the whole batch
         self._took_seconds = 0.0  # the time taken by the slowest of them
@@ -75,7 +75,7 @@ class BatchDelivery(ReplyCollector[str, Mapping[ChunkId, GridError], None]):
 
         Failed servers do not count, because they do not show how long a write takes.
         """
-        return max(1, min(self._least_replicas, self._succeeded + len(self.left) - 1))
+        return max(1, min(self._required_replicas, self._succeeded + len(self.left) - 1))
 
     def _late(self) -> None:
         seconds = self._clock.seconds() - self._begun_at

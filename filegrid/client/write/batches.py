@@ -93,7 +93,7 @@ class WriteBatcher:
         digest: Digest,
     ) -> Deferred[Attempt]:
         small = _PendingChunk(origin, data, digest)
-        self._lane(session, rule).small_writes.add(small)
+        self._lane(session, rule).write_batcher.add(small)
         return small.answer
 
     async def _rule(
@@ -124,20 +124,20 @@ class WriteBatcher:
     def _lane(self, session: OpenedSession, rule: PlacementRule) -> _Lane:
         lane = self._lanes.get((session.id, rule))
         if lane is None:
-            for idle in [key for key, lane in self._lanes.items() if lane.small_writes.idle]:
+            for idle in [key for key, lane in self._lanes.items() if lane.write_batcher.idle]:
                 del self._lanes[idle]  # usually the lanes of expired sessions
             allocator = Allocator(self._placement, session, rule.replication, "", rule.spread)
             lane = _Lane(self._placement.session, self._pool, self._report, allocator, self._tasks)
             self._lanes[session.id, rule] = lane
             if self._closed:
-                lane.small_writes.close()
+                lane.write_batcher.close()
         return lane
 
     async def close(self) -> None:
         """Fail the pending writes."""
         self._closed = True
         for lane in self._lanes.values():
-            lane.small_writes.close()
+            lane.write_batcher.close()
         await self._tasks.stop()
 
 
@@ -189,7 +189,7 @@ class _Lane:
         self._tasks = tasks
         self._placements: deque[Sequence[head_pb2.Target]] = deque()
         self._placed_at = 0.0
-        self.small_writes: Batcher[_PendingChunk] = Batcher(
+        self.write_batcher: Batcher[_PendingChunk] = Batcher(
             self._clock, tasks, _count, self._try, BATCHES_IN_FLIGHT
         )
 
@@ -204,7 +204,7 @@ class _Lane:
         except NotPermitted as error:  # the refusal applies only to the first chunk's folder
             small_batch[0].fail(error)
             for small in small_batch[1:]:
-                self.small_writes.add(small)
+                self.write_batcher.add(small)
             return
         session = self._allocator.session
         chunks = [
@@ -223,7 +223,7 @@ class _Lane:
             target.server: Deferred.fromCoroutine(self._send(target, request, body))
             for target in targets
         }
-        delivery = BatchDelivery(self._clock, sent, self._allocator.least_replicas)
+        delivery = BatchDelivery(self._clock, sent, self._allocator.required_replicas)
         await delivery.over
         for server, answer in delivery.left.items():
             self._tasks.begin(self._wait_for(server, answer))
@@ -249,7 +249,7 @@ class _Lane:
             self._placements.clear()
         refusal = next(iter(refused.values()), None)
         wait_seconds = max((one.retry_after_seconds for one in failures.values()), default=0.0)
-        required = self._allocator.least_replicas
+        required = self._allocator.required_replicas
         for chunk, small in zip(chunks, small_batch, strict=True):
             replicas = stored[chunk.id]
             small.done(Attempt(chunk, replicas, required, failures, refusal, (), wait_seconds))

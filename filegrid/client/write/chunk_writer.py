@@ -51,12 +51,12 @@ class ChunkWriter:
         context, allocator = self._context, self._allocator
         send: Callable[[], Awaitable[Attempt]]
         if is_batched(payload.length, in_memory=payload.in_memory):
-            send = await context.small_writes.sender(
+            send = await context.write_batcher.sender(
                 allocator.session, allocator.replication, origin, payload.read(0, payload.length)
             )
-            retries = _Retries(context.session.patience(), self._moved)
+            retries = _Retries(context.session.retry_budget(), self._moved)
         else:
-            retries = _Retries(context.session.patience(), self._moved)
+            retries = _Retries(context.session.retry_budget(), self._moved)
             send = Pipeline(context, allocator, origin, payload, retries.reached).send
         while True:
             attempt = await send()
@@ -70,8 +70,8 @@ class ChunkWriter:
 class _Retries:
     """The retry budget of one chunk, renewed whenever an attempt gets further than the others."""
 
-    def __init__(self, patience: RetryBudget, moved: Callable[[int], None]) -> None:
-        self._patience = patience
+    def __init__(self, retry_budget: RetryBudget, moved: Callable[[int], None]) -> None:
+        self._retry_budget = retry_budget
         self._moved = moved
         self._furthest = 0
         self._refused_tickets = 0
@@ -81,7 +81,7 @@ class _Retries:
         if offset > self._furthest:
             self._moved(offset - self._furthest)
             self._furthest = offset
-            self._patience.renew()
+            self._retry_budget.renew()
 
     async def pause(self, error: GridError) -> None:
         """Wait before the next attempt.
@@ -92,7 +92,7 @@ class _Retries:
             self._refused_tickets += 1
             if self._refused_tickets >= MAX_TICKETS:
                 raise error
-        elif not await self._patience.pause(error.retry_after_seconds):
+        elif not await self._retry_budget.pause(error.retry_after_seconds):
             raise as_timeout(error)
 
 

@@ -52,7 +52,9 @@ class Pipeline:
         :raises GridError: if there is no placement, or the payload cannot be read.
         """
         targets = await self._allocator.targets(self._payload.length)
-        chains = [[one] for one in targets] if self._is_direct else self._context.ways.plan(targets)
+        chains = (
+            [[one] for one in targets] if self._is_direct else self._context.routes.plan(targets)
+        )
         try:
             return await self._write(chains)
         except _SourceFailed as failure:
@@ -64,7 +66,7 @@ class Pipeline:
         failures = {server: error for one in sent for server, error in one.failures.items()}
         blamed = {server for one in sent for server in one.blamed}
         digests = {one.digest for one in sent if one.digest is not None}
-        required = self._allocator.least_replicas
+        required = self._allocator.required_replicas
         if not digests:
             return Attempt(None, 0, required, failures, next(iter(failures.values())), blamed)
         if len(digests) > 1:
@@ -116,7 +118,7 @@ class Pipeline:
                 # Its predecessor could not reach it, but this client may be able to.
                 names = [target.server for target in pipeline]
                 via = names[names.index(failed.server) - 1]
-                self._context.ways.learn(via, failed.server)
+                self._context.routes.learn(via, failed.server)
             else:
                 blamed.add(failed.server)
             self._context.report(failed.server, failures[failed.server], via=via)

@@ -87,7 +87,7 @@ class Upload:
             written_ms=round(context.runtime.wall_seconds() * 1000),
         )
         if base:
-            base.tell(origin)
+            base.record_in(origin)
         self._inline: Payload | None = None  # the whole file, while it may still be sent inline
         self._moved = moved or (lambda _: None)
         self._writer = ChunkWriter(context, self.allocator, origin, self._moved)

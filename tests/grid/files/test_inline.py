@@ -383,39 +383,39 @@ class Around(InlineCase):
     def test_answer_lost(self) -> None:
         """Who asks again gets the answer, also from heads that take no more contents."""
         session = self.client.access.session
-        opened, patience = self.run_(session.opened()), session.patience()
+        opened, retry_budget = self.run_(session.opened()), session.retry_budget()
         once, publish = opened.once(), self.publication(opened, b"data")
-        made = self.run_(session._ask(publish, values_pb2.Node, patience, once))
+        made = self.run_(session._send(publish, values_pb2.Node, retry_budget, once))
         self.patch(flusher, "MAX_BACKLOG_BYTES", 0)
-        again = self.run_(session._ask(publish, values_pb2.Node, patience, once))
+        again = self.run_(session._send(publish, values_pb2.Node, retry_budget, once))
         self.assertEqual(again, made)
 
     def test_said_again(self) -> None:
         """The answer to a change that was made before says nothing of what came with it now."""
         self.put("/a", b"good")
         session = self.client.access.session
-        opened, patience = self.run_(session.opened()), session.patience()
+        opened, retry_budget = self.run_(session.opened()), session.retry_budget()
         once, mine = opened.once(), self.publication(opened, b"mine")
-        self.run_(session._ask(mine, values_pb2.Node, patience, once))
+        self.run_(session._send(mine, values_pb2.Node, retry_budget, once))
         self.run_(self.client.copy("/a", "/cold"))
         cold = self.run_(self.client.stat("/cold"))
         other = self.publication(opened, b"evil")
         other.content_id = cold.content_id
-        self.run_(session._ask(other, values_pb2.Node, patience, once))
+        self.run_(session._send(other, values_pb2.Node, retry_budget, once))
         self.grid.advance(SETTLED_SECONDS)
         self.assertEqual(self.read("/cold"), b"good")
 
     def test_same_id(self) -> None:
         """Whoever uses the id of a content again that is gone, others read what is there now."""
         session = self.client.access.session
-        opened, patience = self.run_(session.opened()), session.patience()
+        opened, retry_budget = self.run_(session.opened()), session.retry_budget()
         publish = self.publication(opened, b"old")
-        self.run_(session._ask(publish, values_pb2.Node, patience, opened.once()))
+        self.run_(session._send(publish, values_pb2.Node, retry_budget, opened.once()))
         self.run_(self.client.remove("/b", now=True))
         self.grid.advance(SETTLED_SECONDS)
         again = self.publication(opened, b"new")
         again.content_id = publish.content_id
-        self.run_(session._ask(again, values_pb2.Node, patience, opened.once()))
+        self.run_(session._send(again, values_pb2.Node, retry_budget, opened.once()))
         self.assertEqual(self.read("/b"), b"new")
 
     def test_other_bytes(self) -> None:

@@ -42,8 +42,8 @@ class MajorityLost(HeadsCase):
             self.run_(hurried.mkdir("/a"))
         with self.assertRaises(Unavailable) as caught:
             self.run_(hurried.mkdir("/never"))
-        self.assertIn("no head leads", str(caught.exception))
-        self.assertIn("a majority of the heads has to run", str(caught.exception))
+        self.assertIn("the grid has no leader", str(caught.exception))
+        self.assertIn("a majority of the heads must be running", str(caught.exception))
         with self.assertRaises(Unavailable):
             self.run_(hurried.stat("/f"))
         self.assertLess(self.grid.clock.seconds() - begun, 14)

@@ -160,7 +160,7 @@ class Joining(HeadsCase):
         """Without the authority at hand the first invitation says what is missing."""
         with self.assertRaises(NotPermitted) as raised:
             self.run_(invite(self.operator, Role.CHUNK, "c", lasts_seconds=HOUR, authority=None))
-        self.assertIn("invite once where the grid's authority is", str(raised.exception))
+        self.assertIn("create one invitation on the machine that has", str(raised.exception))
         self.invite(Role.CHUNK, "chunk-8")
         self.run_(invite(self.operator, Role.CHUNK, "c", lasts_seconds=HOUR, authority=None))
 
