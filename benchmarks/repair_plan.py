@@ -99,7 +99,7 @@ def measure(servers: int, chunks: int) -> dict[str, float]:
 def plan_all(
     namespace: Namespace, locations: Locations, everybody: list[Candidate]
 ) -> dict[str, float]:
-    liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=1e9)
+    liveness = Liveness(suspect_seconds=2, dead_seconds=5, max_gap_seconds=1e9)
     for one in everybody:
         liveness.joined(one.name, 0.0)
     redundancy = RedundancyTracker(

@@ -37,7 +37,7 @@ class HeadContext:
     identity: Identity
     create: bool
     log: HeadLog
-    council: ElectionDriver
+    election_driver: ElectionDriver
     verdicts: HealthVerdicts
     namespace: Namespace
     fleet: Fleet

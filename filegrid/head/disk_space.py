@@ -37,7 +37,7 @@ class DiskSpace:
 
     def __init__(self, runtime: Runtime, folder: str) -> None:
         self.is_short = False
-        self.is_roomy = True
+        self.has_ample_space = True
         self._runtime = runtime
         self._folder = folder
         self._checked_at = -math.inf
@@ -59,7 +59,7 @@ class DiskSpace:
         except OSError:
             return  # the log writer will report the disk error
         self.is_short = free_bytes < RESERVE_BYTES
-        self.is_roomy = free_bytes >= MIN_FREE_FOR_INLINE_BYTES
+        self.has_ample_space = free_bytes >= MIN_FREE_FOR_INLINE_BYTES
 
 
 def maintain_ballast(disk: Disk, folder: str) -> int:

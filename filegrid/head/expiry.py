@@ -41,26 +41,26 @@ class Expiry:
     ) -> None:
         self._settings = settings
         self._namespace = namespace
-        self._ledger = ledger
+        self._pipeline = ledger
         self._capacity = capacity
         self._collector = collector
 
     async def turn(self) -> None:
         """Log everything that has expired, measured in log time rather than by a clock (R9)."""
-        now_ms = self._ledger.log_time_ms
+        now_ms = self._pipeline.log_time_ms
         due = self._namespace.sessions_due(now_ms)
         try:
             if due:
                 expired = journal.ExpireSessions(sessions=due)
-                await self._ledger.propose(journal.Command(expire_sessions=expired))
+                await self._pipeline.propose(journal.Command(expire_sessions=expired))
             while self._namespace.purge_due(now_ms):
                 purge = journal.PurgeTrash(limit=PURGE_BATCH)
-                await self._ledger.propose(journal.Command(purge_trash=purge))
+                await self._pipeline.propose(journal.Command(purge_trash=purge))
             for _ in range(POLICY_BATCHES):
                 if not self._namespace.policies_to_apply():
                     break
                 apply = journal.ApplyPolicies(limit=PURGE_BATCH)
-                await self._ledger.propose(
+                await self._pipeline.propose(
                     journal.Command(apply_policies=apply, replication=self._settings.replication)
                 )
             await self._purge_early()
@@ -77,7 +77,7 @@ class Expiry:
             if not self._is_full() or not self._namespace.list_trash(0, 1):
                 return
             purge = journal.PurgeTrash(limit=PURGE_BATCH, early=True)
-            await self._ledger.propose(journal.Command(purge_trash=purge))
+            await self._pipeline.propose(journal.Command(purge_trash=purge))
 
     def _is_full(self) -> bool:
         """Return whether a chunk would not fit even after pending garbage collection."""

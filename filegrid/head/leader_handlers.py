@@ -48,13 +48,13 @@ class LeaderHandlers:
         manifests = ManifestHandlers(
             namespace,
             fleet,
-            wholes=workers.merger,
+            merger=workers.merger,
             flusher=workers.flusher,
             inline_cache=workers.inline_cache,
             tickets=workers.tickets,
             level=lambda: head.log.level,
         )
-        verbs = FileHandlers(
+        files = FileHandlers(
             runtime,
             settings.grid,
             namespace=namespace,
@@ -66,7 +66,7 @@ class LeaderHandlers:
             flusher=workers.flusher,
             level=lambda: head.log.level,
         )
-        placing = AllocationHandlers(
+        allocation = AllocationHandlers(
             runtime,
             settings.grid,
             namespace=namespace,
@@ -83,7 +83,7 @@ class LeaderHandlers:
             address_of=self._address_of,
             level=lambda: head.log.level,
         )
-        self.joining = EnrollmentHandlers(
+        self.enrollment = EnrollmentHandlers(
             runtime,
             settings,
             head.identity,
@@ -92,14 +92,14 @@ class LeaderHandlers:
             heads=self._head_addresses,
         )
         handlers = (
-            verbs,
+            files,
             manifests,
             operations,
             AccountHandlers(namespace, runtime.revocations, propose=propose),
-            self.joining,
+            self.enrollment,
             workers.key_use,
             workers.watches,
-            placing,
+            allocation,
             FailureReportHandlers(fleet, workers.reach),
             ListingHandlers(namespace),
             GrantHandlers(namespace, head.clients),
@@ -113,12 +113,12 @@ class LeaderHandlers:
         head = self._head
         if name == head.identity.name:
             return str(head.settings.address)
-        return head.council.address_of(name)
+        return head.election_driver.address_of(name)
 
     def _head_addresses(self) -> list[str]:
         """Return the addresses of all known heads, starting with this head's."""
         head = self._head
-        linked = [str(address) for _, address in head.council.linked()]
+        linked = [str(address) for _, address in head.election_driver.linked()]
         configured = map(str, head.settings.other_heads)
         known = [str(head.settings.address), *linked, *head.fleet.roster.heads, *configured]
         return list(dict.fromkeys(known))

@@ -39,8 +39,8 @@ class LeaderWorkers:
         namespace, fleet = head.namespace, head.fleet
         name, ends, propose = head.identity.name, head.guard.ends, term.ledger.propose
         self.reach = ReachabilityMonitor(runtime, fleet.roster, head.pool, name=name)
-        self.hearing = ConnectivityMonitor(
-            runtime, head.council, fleet.roster, namespace, term.other_heads.hand_over
+        self.connectivity = ConnectivityMonitor(
+            runtime, head.election_driver, fleet.roster, namespace, term.other_heads.hand_over
         )
         self.recorder = EventRecorder(runtime, namespace, fleet, propose=propose)
         self.healing = Healing(
@@ -109,7 +109,7 @@ class LeaderWorkers:
         )
         self.key_use = AccessKeyUsage(runtime, namespace, propose=propose)
         self.all: list[Worker] = [
-            self.hearing,
+            self.connectivity,
             self.reach,
             self.recorder,
             *self.healing.workers,

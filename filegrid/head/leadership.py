@@ -48,8 +48,8 @@ class Leadership:
     # Starting and ending the term.
 
     def begin(self) -> None:
-        self._log.grown = self.term.shipping.tell
-        self._log.followed = self.term.shipping.followed
+        self._log.grown = self.term.replicator.tell
+        self._log.followed = self.term.replicator.followed
         self.term.other_heads.replicate_to_all()
         self.term.tasks.begin(self._begin())
 
@@ -77,7 +77,7 @@ class Leadership:
         self.serving = False
         self._log.grown = lambda: None
         self._log.followed = lambda: self._log.last_index
-        self.term.shipping.end()
+        self.term.replicator.end()
         self._head.fleet.roster.follow()
         self.workers.watches.end()
         self.term.ledger.end(NotLeader(f"this head is no longer the leader ({reason})", self._name))
@@ -86,7 +86,7 @@ class Leadership:
         """Stop the term's workers and wait until all its tasks have ended."""
         for worker in self.workers.all:
             await worker.stop()
-        await self.term.shipping.ended()
+        await self.term.replicator.ended()
         await self.term.ledger.drained()
 
     async def _ensure_grid(self) -> None:
@@ -99,7 +99,7 @@ class Leadership:
             founding=self._head.runtime.random.randbytes(16),
         )
         await self.term.ledger.propose(journal.Command(create_grid=created))
-        await self.term.other_heads.configure({self._head.council.me})
+        await self.term.other_heads.configure({self._head.election_driver.me})
 
     # Notifications and requests.
 
@@ -110,7 +110,7 @@ class Leadership:
 
     def log_moved(self) -> None:
         """Recompute the commit index after the durable log or the set of voters has changed."""
-        self.term.shipping.count()
+        self.term.replicator.count()
 
     async def serve(self, name: str, caller: Caller, request: Message) -> Message:
         """Handle a request as the leader. A read fails if the lease ends meanwhile (R5)."""
@@ -131,13 +131,13 @@ class Leadership:
         return answer
 
     def _require_leadership(self) -> None:
-        if not self.serving or self._log.failure or not self._head.council.may_serve():
+        if not self.serving or self._log.failure or not self._head.election_driver.may_serve():
             raise NotLeader("this head is not the leader", self._name)
 
     def renew(self, request: Renew) -> Renewed:
         """Renew this head's own certificate."""
         self._require_leadership()
-        return self._handlers.joining.renew(self._head.identity, request)
+        return self._handlers.enrollment.renew(self._head.identity, request)
 
     # Periodic work.
 
@@ -150,7 +150,7 @@ class Leadership:
     def housekeep(self) -> None:
         if self._log.is_disk_stalled:
             _log.warn("{name} is giving up leadership because its disk is stalled", name=self._name)
-            self._head.council.hand_over(None)
+            self._head.election_driver.hand_over(None)
             return
         self.term.other_heads.replicate_to_all()
         if self.serving:
@@ -178,5 +178,5 @@ class Leadership:
 
     async def hand_over_to_preferred(self, target: Member) -> None:
         """Transfer leadership to a preferred head, if it can reach enough chunk servers."""
-        await self.workers.hearing.require_connectivity(target)
+        await self.workers.connectivity.require_connectivity(target)
         await self.term.other_heads.hand_over(target)

@@ -119,7 +119,7 @@ class Head:
             log_index=self._log.position.index,
             epoch=ballot.epoch,
         )
-        self._council = ElectionDriver(
+        self._election = ElectionDriver(
             runtime,
             self._log,
             self,
@@ -138,25 +138,25 @@ class Head:
         copied = runtime, folder, folder.within(STATE), self._guard, self._log.complete_database
         self._sender, self._backups = StateSender(*copied), Backups(*copied)
         self._pool = DataPool(runtime, self._hello)
-        self._verdicts = HealthVerdicts(runtime, self._council, settings.node.health, self._probed)
+        self._verdicts = HealthVerdicts(runtime, self._election, settings.node.health, self._probed)
         self._disk_space = DiskSpace(runtime, folder.path)
-        self._log.is_roomy = lambda: self._disk_space.is_roomy
-        self._ahead = Preallocator(self._log)
-        self._revoked = RevocationEnforcer(runtime, namespace)
+        self._log.has_ample_space = lambda: self._disk_space.has_ample_space
+        self._preallocator = Preallocator(self._log)
+        self._revocation_enforcer = RevocationEnforcer(runtime, namespace)
         self._standby = Standby(
             runtime,
             settings,
             identity,
             folder=folder,
             log=self._log,
-            council=self._council,
+            election_driver=self._election,
             verdicts=self._verdicts,
             namespace=namespace,
             rollback=self._rollback,
             disk_space=self._disk_space,
             certificate_expires_ms=certificate_expires_ms,
         )
-        self._fleet = Fleet.of(runtime, settings, namespace, most_gap_seconds=10 * TICK_SECONDS)
+        self._fleet = Fleet.of(runtime, settings, namespace, max_gap_seconds=10 * TICK_SECONDS)
         self._roster = self._fleet.roster
         self._registry = self._fleet.registry
         self._redundancy = self._fleet.redundancy
@@ -166,7 +166,7 @@ class Head:
             identity=identity,
             create=create,
             log=self._log,
-            council=self._council,
+            election_driver=self._election,
             verdicts=self._verdicts,
             namespace=namespace,
             fleet=self._fleet,
@@ -184,7 +184,7 @@ class Head:
             settings.address,
             namespace=namespace,
             log=self._log,
-            council=self._council,
+            election_driver=self._election,
             roster=self._roster,
         )
         self.methods = self._methods()
@@ -212,7 +212,12 @@ class Head:
             refusal=self._standby.refusal,
         )
         return routing.methods(
-            self, self._backups, self._roster, self._verdicts, self._standby, self._revoked
+            self,
+            self._backups,
+            self._roster,
+            self._verdicts,
+            self._standby,
+            self._revocation_enforcer,
         )
 
     async def start(self) -> None:
@@ -224,7 +229,7 @@ class Head:
         build = acceptor(Plane.CONTROL, self._runtime, self._hello, self)
         self._listener = await self._runtime.network.listen(self._settings.node.listen, build)
         self._log.moved = self._log_moved
-        self._council.start()
+        self._election.start()
         for loop in self._loops:
             loop.start()
         _log.info(
@@ -237,17 +242,17 @@ class Head:
     def leads(self) -> bool:
         """Whether this head is currently serving as the leader."""
         return (
-            self._leadership is not None and self._leadership.serving and self._council.may_serve()
+            self._leadership is not None and self._leadership.serving and self._election.may_serve()
         )
 
     def trouble(self) -> str:
         """Return why this head cannot direct clients to a leader, or "" if it can."""
-        return "" if self._council.leader is not None else "this head knows of no leader"
+        return "" if self._election.leader is not None else "this head knows of no leader"
 
     def figures(self) -> Iterator[Family]:
         yield sample("filegrid_own_leads", "Whether this head is the leader.", self.leads)
         yield sample(
-            "filegrid_own_epoch", "The current epoch of this head.", self._council.leader_epoch
+            "filegrid_own_epoch", "The current epoch of this head.", self._election.leader_epoch
         )
         yield sample(
             "filegrid_own_log_index",
@@ -280,9 +285,9 @@ class Head:
             await self._listener.close()
         for loop in self._loops:
             loop.stop()
-        self._council.hand_over(None)  # so that the others need not wait for the lease to expire
+        self._election.hand_over(None)  # so that the others need not wait for the lease to expire
         self._end_leadership("it is shutting down")
-        await self._council.stop()
+        await self._election.stop()
         await self._tasks.finish()
         await self._roster.stop()
         await self._backups.stop()
@@ -297,8 +302,8 @@ class Head:
         """Ask the leader, which may be this head, to renew this head's certificate."""
         if self._leadership is not None and self._leadership.serving:
             return self._leadership.renew(request)
-        leader = self._council.leader
-        link = self._council.link_to(leader) if leader is not None else None
+        leader = self._election.leader
+        link = self._election.link_to(leader) if leader is not None else None
         if link is None:
             raise self._standby.refusal()
         return await link.call(request, Renewed, timeout_seconds=ASK_SECONDS)
@@ -361,7 +366,7 @@ class Head:
             self._tasks.begin(leadership.ended())
 
     def _log_moved(self) -> None:
-        self._council.log_moved()
+        self._election.log_moved()
         if self._leadership is not None:
             self._leadership.log_moved()
 
@@ -370,7 +375,7 @@ class Head:
     ) -> None:
         self._fleet.applied(entries, outcomes)
         if any(entry.command.HasField("revoke") for entry in entries):
-            self._revoked.refresh()
+            self._revocation_enforcer.refresh()
         if self._leadership is not None:
             self._leadership.applied(entries, outcomes)
 
@@ -379,7 +384,7 @@ class Head:
     @answers(HEADS, ElectionMessage)
     async def _elect(self, caller: Caller, request: ElectionMessage) -> frame_pb2.Done:
         self._rollback.hear_message(caller.link, request)
-        return await self._council.receive(caller, request)
+        return await self._election.receive(caller, request)
 
     @answers(HEADS, replication.HearServers)
     async def _hear_servers(
@@ -414,18 +419,18 @@ class Head:
         """Return the response to a health probe, from memory so that a stalled disk cannot delay
         it.
         """
-        leader = self._council.leader or Member("")
+        leader = self._election.leader or Member("")
         return health_pb2.Probed(
             leader=leader.name,
             incarnation=leader.incarnation,
-            epoch=self._council.leader_epoch,
+            epoch=self._election.leader_epoch,
             serves=self.leads,
             last_index=self._log.last_index,
             applied_index=self._log.applied_index,
             disk_waits_ms=round(self._log.disk_waits_seconds * 1000),
             heads=self._roster.heads,
             voters=len(self._log.voters),
-            has_no_vote=self._council.me not in self._log.voters,
+            has_no_vote=self._election.me not in self._log.voters,
             revoked=self._runtime.revocations.state if self.leads else None,
         )
 
@@ -435,7 +440,7 @@ class Head:
             raise self._standby.refusal()
         if request.head == self._identity.name:
             return frame_pb2.Done()
-        for member, _ in self._council.linked():
+        for member, _ in self._election.linked():
             if member.name == request.head:
                 await self._leadership.hand_over(member)
                 return frame_pb2.Done()
@@ -460,8 +465,8 @@ class Head:
     def _housekeep(self) -> None:
         self._backups.expire()
         self._disk_space.turn()
-        self._ahead.turn()
-        self._revoked.refresh()
+        self._preallocator.turn()
+        self._revocation_enforcer.refresh()
         self._addresses.tick()
         self._standby.claim()
         # Files are written continuously, and the leader's workers act only on chunks that have been

@@ -194,7 +194,7 @@ class StatusReport:
         """Return whether a new file could be created and its chunks reach a write quorum."""
         writable = [*self._capacity.candidates(), *self._capacity.candidates(suspect=True)]
         with_space = sum(one.has_room(self._grid.chunk_bytes) for one in writable)
-        return with_space >= self._min_replicas and not self._other_heads.lack_room
+        return with_space >= self._min_replicas and not self._other_heads.lack_space
 
     def _too_few_servers(self) -> Iterator[str]:
         count = len(self._capacity.candidates())
@@ -205,7 +205,7 @@ class StatusReport:
             )
 
     def _full(self) -> Iterator[str]:
-        if self._other_heads.lack_room:
+        if self._other_heads.lack_space:
             yield (
                 "the heads' disks are nearly full: check them with df and df -i, then free or "
                 "add space"

@@ -19,7 +19,9 @@ class Term:
     :ivar tasks: the start of the term, and its bookkeeping entries that are in flight.
     """
 
-    def __init__(self, head: HeadContext, epoch: Epoch, need_lead: Callable[[], None]) -> None:
+    def __init__(
+        self, head: HeadContext, epoch: Epoch, require_leadership: Callable[[], None]
+    ) -> None:
         self.epoch = epoch
         self.tasks = Tasks("leading", head.guard.ends)
         self._head = head
@@ -28,16 +30,16 @@ class Term:
             head.log,
             epoch=epoch,
             node=head.identity.name,
-            lacks_room=lambda: self.other_heads.lack_room,
+            lacks_room=lambda: self.other_heads.lack_space,
             check=lambda command: self.upgrade.check(command),
         )
         self.upgrade = head.upgrade_type(
-            head.log, head.council, head.namespace, propose=self.ledger.propose
+            head.log, head.election_driver, head.namespace, propose=self.ledger.propose
         )
-        self.shipping = LogReplicator(
+        self.replicator = LogReplicator(
             head.runtime,
             head.log,
-            me=head.council.me,
+            me=head.election_driver.me,
             epoch=epoch,
             first_index=head.log.last_index + 1,
             link_to=self.upgrade.link_to,
@@ -50,13 +52,13 @@ class Term:
             head.fleet.roster,
             address=head.settings.address,
             certificate_expires_ms=head.certificate_expires_ms,
-            council=head.council,
+            election_driver=head.election_driver,
             log=head.log,
             ledger=self.ledger,
-            shipping=self.shipping,
+            replicator=self.replicator,
             upgrade=self.upgrade,
             disk_space=head.disk_space,
-            need_lead=need_lead,
+            require_leadership=require_leadership,
         )
 
     def log_time_ms(self) -> int:
@@ -66,5 +68,5 @@ class Term:
     def has_space_for_inline(self) -> bool:
         """Return whether the heads' disks and the log have enough free space for inline data."""
         head = self._head
-        others_have_space = self.shipping.others_have_room
-        return head.disk_space.is_roomy and others_have_space and not head.log.is_filling
+        others_have_space = self.replicator.others_have_room
+        return head.disk_space.has_ample_space and others_have_space and not head.log.is_filling

@@ -81,13 +81,13 @@ class Judge:
         *,
         silent_seconds: float,
         stuck_seconds: float,
-        most_gap_seconds: float,
+        max_gap_seconds: float,
         now: float,
     ) -> None:
         self._majority = heads // 2 + 1
         self._silent_seconds = silent_seconds
         self._stuck_seconds = stuck_seconds
-        self._most_gap_seconds = most_gap_seconds
+        self._most_gap_seconds = max_gap_seconds
         self._judged_at = now
         self._ran = 0.0
         self._heads: dict[str, _Head] = {}

@@ -104,7 +104,7 @@ class HealthNode:
         self._listener: Listener | None = None
         self._links: dict[Link, None] = {}  # an ordered set, to keep runs deterministic
         self._last_sent, self._last_sent_at = wire.Probe(), -REPEAT_SECONDS
-        self._council = ElectionDriver(
+        self._election = ElectionDriver(
             runtime,
             _FixedMembership(self._names),
             self,
@@ -124,7 +124,7 @@ class HealthNode:
             len(settings.node.heads),
             silent_seconds=health.silent_seconds,
             stuck_seconds=health.stuck_seconds,
-            most_gap_seconds=2 * health.probe_seconds,
+            max_gap_seconds=2 * health.probe_seconds,
             now=runtime.clock.seconds(),
         )
         self.methods = methods_of(self)
@@ -152,7 +152,7 @@ class HealthNode:
         """
         build = acceptor(Plane.CONTROL, self._runtime, self._hello, self)
         self._listener = await self._runtime.network.listen(self._settings.node.listen, build)
-        self._council.start()
+        self._election.start()
         self._prober.start()
         self._loop.start()
         _log.info(
@@ -166,8 +166,8 @@ class HealthNode:
         self._loop.stop()
         if self._listener is not None:
             await self._listener.close()
-        self._council.hand_over(None)
-        await self._council.stop()
+        self._election.hand_over(None)
+        await self._election.stop()
         await self._prober.stop()
         await self._revoked.stop()
         for link in list(self._links):
@@ -176,7 +176,7 @@ class HealthNode:
 
     def trouble(self) -> str:
         """Return why no verdicts can be issued, or "" if they can."""
-        return "" if self._council.leader is not None else "the health nodes have no coordinator"
+        return "" if self._election.leader is not None else "the health nodes have no coordinator"
 
     def figures(self) -> Iterator[Family]:
         what = "Whether this health node is the coordinator."
@@ -189,7 +189,7 @@ class HealthNode:
     @property
     def coordinates(self) -> bool:
         """Whether this node is the coordinator, which issues the verdicts."""
-        return self._council.may_serve()
+        return self._election.may_serve()
 
     @property
     def events(self) -> list[wire.Event]:
@@ -226,7 +226,7 @@ class HealthNode:
         self._record(wire.Event.KIND_COORDINATOR, leader.name, epoch)
 
     def hand_over_to(self, target: Member) -> None:
-        self._council.hand_over(target)
+        self._election.hand_over(target)
 
     # Periodic work.
 
@@ -246,7 +246,7 @@ class HealthNode:
         """Send this node's opinion to its peers when it changes, and periodically otherwise."""
         if news != self._last_sent or now - self._last_sent_at >= REPEAT_SECONDS:
             self._last_sent, self._last_sent_at = news, now
-            self._council.tell(news)
+            self._election.tell(news)
 
     def _issue_due_verdict(self, now: float) -> None:
         if self.coordinates and self._recorded_term is not None:
@@ -274,7 +274,7 @@ class HealthNode:
 
     @answers(HEALTH_NODES, ElectionMessage)
     async def _elect(self, caller: Caller, request: ElectionMessage) -> frame_pb2.Done:
-        return await self._council.receive(caller, request)
+        return await self._election.receive(caller, request)
 
     @answers(HEALTH_NODES, wire.Probe)
     async def _take_probe(self, caller: Caller, request: wire.Probe) -> frame_pb2.Done:

@@ -154,7 +154,7 @@ class World:
         log = leader._log
         voters = {(member.name, member.incarnation) for member in log.voters}
         here = {
-            (one.name, one.node._council.me.incarnation)
+            (one.name, one.node._election.me.incarnation)
             for one in self.grid.heads
             if isinstance(one.node, Head)
         }

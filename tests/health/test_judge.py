@@ -28,7 +28,7 @@ class Heads:
             heads,
             silent_seconds=SILENT,
             stuck_seconds=stuck_seconds,
-            most_gap_seconds=2 * TURN,
+            max_gap_seconds=2 * TURN,
             now=self.now,
         )
         self.answers = {

@@ -91,7 +91,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.electorate = Electorate()
         self.fatal: list[GridError] = []
         self.said: list[tuple[Member, Said, Ballot]] = []
-        self.council = ElectionDriver(
+        self.election_driver = ElectionDriver(
             runtime_of(self.clock, self.disk, self.threads),
             self.electorate,
             self.part,
@@ -107,15 +107,17 @@ class CouncilTests(unittest.SynchronousTestCase):
             on_fatal=self.fatal.append,
         )
         self.links = {member: FakeLink(self, member) for member in (B, C)}
-        self.patch(self.council, "link_to", lambda member: cast(Link, self.links.get(member)))
-        self.council.start()
+        self.patch(
+            self.election_driver, "link_to", lambda member: cast(Link, self.links.get(member))
+        )
+        self.election_driver.start()
 
     def messages(self, kind: type[Said]) -> list[tuple[Member, Ballot]]:
         return [(to, stored) for to, message, stored in self.said if isinstance(message, kind)]
 
     def test_silent_at_the_start(self) -> None:
         """It neither votes nor stands for one lease times the bound after its start (R5)."""
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(9, 9))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(9, 9))))
         self.clock.advance(STANDS_SECONDS - 0.01)
         self.assertEqual(self.said, [])
         self.clock.advance(0.02)
@@ -125,7 +127,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         """A vote is on stable storage before it is sent."""
         self.clock.advance(STANDS_SECONDS)
         self.threads.stepped = True
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
         self.assertEqual(self.messages(Vote), [])
         self.threads.step("ballot")
         self.assertEqual(self.messages(Vote), [(B, Ballot(4, B))])
@@ -137,64 +139,64 @@ class CouncilTests(unittest.SynchronousTestCase):
         del self.links[B]
         self.clock.advance(STANDS_SECONDS)
         self.clock.advance(0)
-        self.council.handle(Received(C, PreVote(2)))
+        self.election_driver.handle(Received(C, PreVote(2)))
         self.assertEqual(self.messages(VoteRequest), [(C, Ballot(2, A))])
 
     def test_own_vote(self) -> None:
         """So is its own, before it asks others for theirs; and it leads only with a majority."""
         self.clock.advance(STANDS_SECONDS)
         self.threads.stepped = True
-        self.council.handle(Received(B, PreVote(2)))
-        self.council.handle(Received(C, PreVote(2)))
+        self.election_driver.handle(Received(B, PreVote(2)))
+        self.election_driver.handle(Received(C, PreVote(2)))
         self.assertEqual(self.messages(VoteRequest), [])
         self.threads.step("ballot")
         self.assertEqual(self.messages(VoteRequest), [(B, Ballot(2, A)), (C, Ballot(2, A))])
         self.assertEqual(self.part.told, [])
-        self.council.handle(Received(C, Vote(2)))
+        self.election_driver.handle(Received(C, Vote(2)))
         self.assertEqual(self.part.told, [("lead", 2)])
         self.assertEqual([to for to, _ in self.messages(Coordinator)], [B, C])
-        self.assertFalse(self.council.may_serve())
-        self.council.handle(Received(B, LeaseGrant(2, 1)))
-        self.assertTrue(self.council.may_serve())
+        self.assertFalse(self.election_driver.may_serve())
+        self.election_driver.handle(Received(B, LeaseGrant(2, 1)))
+        self.assertTrue(self.election_driver.may_serve())
         self.clock.pump([0.1] * 20)
-        self.assertFalse(self.council.may_serve())
+        self.assertFalse(self.election_driver.may_serve())
         self.assertEqual(self.part.told, [("lead", 2), ("step down", 2)])
 
     def test_paused(self) -> None:
         """A leader that was stopped past its lease learns of it before anything else is asked."""
         self.test_leads()
         self.clock.rightNow += 5  # no timer ran
-        self.assertFalse(self.council.may_serve())
-        self.council.handle(Tick())
+        self.assertFalse(self.election_driver.may_serve())
+        self.election_driver.handle(Tick())
         self.assertEqual(self.part.told[-1], ("step down", 2))
 
     def test_leads(self) -> None:
         """With votes and grants it leads and serves."""
         self.clock.advance(STANDS_SECONDS)
-        self.council.handle(Received(B, PreVote(2)))
-        self.council.handle(Received(C, PreVote(2)))
-        self.council.handle(Received(C, Vote(2)))
-        self.council.handle(Received(C, LeaseGrant(2, 1)))
-        self.assertTrue(self.council.may_serve())
+        self.election_driver.handle(Received(B, PreVote(2)))
+        self.election_driver.handle(Received(C, PreVote(2)))
+        self.election_driver.handle(Received(C, Vote(2)))
+        self.election_driver.handle(Received(C, LeaseGrant(2, 1)))
+        self.assertTrue(self.election_driver.may_serve())
 
     def test_follow(self) -> None:
         """It grants the lease of a new epoch only once that epoch is stored, and then obeys."""
         self.threads.stepped = True
-        self.council.handle(Received(B, Coordinator(7, 1, 0)))
+        self.election_driver.handle(Received(B, Coordinator(7, 1, 0)))
         self.assertEqual(self.said, [])
-        self.assertFalse(self.council.obeys(B, 7))
+        self.assertFalse(self.election_driver.obeys(B, 7))
         self.threads.step("ballot")
         self.assertEqual(self.messages(LeaseGrant), [(B, Ballot(7))])
-        self.assertTrue(self.council.obeys(B, 7))
-        self.assertFalse(self.council.obeys(C, 7))
-        self.assertFalse(self.council.obeys(B, 6))
+        self.assertTrue(self.election_driver.obeys(B, 7))
+        self.assertFalse(self.election_driver.obeys(C, 7))
+        self.assertFalse(self.election_driver.obeys(B, 6))
         self.assertEqual(self.part.told, [("follow", "head-2", 7)])
 
     def test_disk_fails(self) -> None:
         """Where a vote cannot be stored nobody is told of it, and the process ends (R16)."""
         self.clock.advance(STANDS_SECONDS)
         self.disk.fail_next("datasync", errno.EIO)
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
         self.assertEqual(self.messages(Vote), [])
         self.assertEqual([type(error) for error in self.fatal], [DiskFailed])
 
@@ -203,7 +205,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.clock.advance(STANDS_SECONDS)
         disk, capacity_bytes = self.disk, self.disk.capacity_bytes
         disk.capacity_bytes = 1
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
         self.clock.advance(2 * NO_SPACE_RETRY_SECONDS)
         self.assertEqual((self.messages(Vote), self.fatal), ([], []))
         disk.capacity_bytes = capacity_bytes
@@ -214,16 +216,16 @@ class CouncilTests(unittest.SynchronousTestCase):
         """A vote goes only to a candidate whose log is at least as long as ours is by now."""
         self.clock.advance(STANDS_SECONDS)
         self.electorate.position = LogPosition(1, 6)
-        self.council.log_moved()
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
+        self.election_driver.log_moved()
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
         self.assertEqual(self.messages(Vote), [])
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 6))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 6))))
         self.assertEqual(len(self.messages(Vote)), 1)
 
     def test_stopped(self) -> None:
         """Once stopped it says nothing any more, and leaves no timer behind."""
-        self.successResultOf(Deferred.fromCoroutine(self.council.stop()))
+        self.successResultOf(Deferred.fromCoroutine(self.election_driver.stop()))
         self.clock.advance(60)
-        self.council.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
+        self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
         self.assertEqual(self.said, [])
         self.assertEqual(self.clock.getDelayedCalls(), [])

@@ -42,7 +42,7 @@ from filegrid.head.cluster.followers import Followers
 from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.healing.pruner import Pruner
 from filegrid.head.log import commit_pipeline as ledger
-from filegrid.head.log import replication as shipping
+from filegrid.head.log import replication as replicator
 from filegrid.head.log import state_executor
 from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import HeadLog
@@ -163,7 +163,7 @@ def _committed_by_one(patch: Patch) -> None:
     def committed(matched: Mapping[Member, int], voters: Collection[Member]) -> int:
         return max(matched.values())
 
-    patch(shipping, "quorum_index", committed)
+    patch(replicator, "quorum_index", committed)
 
 
 def _created_again(patch: Patch) -> None:
@@ -292,7 +292,7 @@ def _unknown_is_missing(patch: Patch) -> None:
 
 
 def _lease_ignored(patch: Patch) -> None:
-    patch(ElectionDriver, "may_serve", lambda council: council._serves_until > 0)
+    patch(ElectionDriver, "may_serve", lambda election_driver: election_driver._serves_until > 0)
 
 
 def _results_forgotten(patch: Patch) -> None:
@@ -514,7 +514,7 @@ def _log_time_is_wall_time(patch: Patch) -> None:
 def _unknown_applied(patch: Patch) -> None:
     """Heads that do not know the log's level are sent it all the same, and go on over what they do
     not know."""
-    patch(RollingUpgrade, "link_to", lambda upgrade, member: upgrade._council.link_to(member))
+    patch(RollingUpgrade, "link_to", lambda upgrade, member: upgrade._election.link_to(member))
 
 
 def _written_too_early(patch: Patch) -> None:

@@ -50,7 +50,7 @@ class ManifestHandlers:
         namespace: Namespace,
         fleet: Fleet,
         *,
-        wholes: ExtentMerger,
+        merger: ExtentMerger,
         flusher: InlineFlusher,
         inline_cache: InlineCache,
         tickets: TicketIssuer,
@@ -60,7 +60,7 @@ class ManifestHandlers:
         self._roster = fleet.roster
         self._locations = fleet.locations
         self._redundancy = fleet.redundancy
-        self._wholes = wholes
+        self._merger = merger
         self._flusher = flusher
         self._inline_cache = inline_cache
         self._tickets = tickets
@@ -118,7 +118,7 @@ class ManifestHandlers:
                 if node.kind != NODE_KIND_FOLDER:
                     self._fill_or_defer(seen, caller, opened.page, request, node.content_id, 0)
         opened.node.CopyFrom(node)
-        opened.takes_parts = self._level() >= Level.PARTS and self._wholes.takes_parts(node.path)
+        opened.takes_parts = self._level() >= Level.PARTS and self._merger.takes_parts(node.path)
 
     def _fill_or_defer(
         self,
@@ -139,7 +139,7 @@ class ManifestHandlers:
                 retry_after_seconds=FLUSH_RETRY_SECONDS,
             )
         if pending == "merge":
-            self._wholes.need(content_id)
+            self._merger.need(content_id)
             raise Busy(
                 "the file's extents are being merged so that this client can read it",
                 retry_after_seconds=MERGE_RETRY_SECONDS,

@@ -44,14 +44,14 @@ class HeadAddresses:
         *,
         namespace: NamespaceView,
         log: HeadLog,
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         roster: Roster,
     ) -> None:
         self._runtime = runtime
         self._own = own
         self._namespace = namespace
         self._log = log
-        self._council = council
+        self._election = election_driver
         self._roster = roster
         self._heads_linked_at: dict[Link, float] = {}
         self._sent_to_clients: dict[Link, list[str]] = {}
@@ -72,7 +72,7 @@ class HeadAddresses:
         """Dial, remember and announce the heads that were added to the grid."""
         added = self._added()
         self._roster.learn_heads(added)
-        self._council.learn(
+        self._election.learn(
             address for address in map(Address.parse, added) if not address.is_same(self._own)
         )
         remember_heads(self._runtime, added)
@@ -104,17 +104,17 @@ class HeadAddresses:
             if (
                 name in unlocated
                 and now - linked_at >= DIAL_BACK_SECONDS
-                and not self._council.last_address_of(name)
+                and not self._election.last_address_of(name)
             ):
                 assert link.peer_hello is not None
                 with suppress(InvalidRequest):  # earlier releases send no address
-                    self._council.learn([Address.parse(link.peer_hello.address)])
+                    self._election.learn([Address.parse(link.peer_hello.address)])
 
     def _announce(self, link: Link) -> None:
         """Send the list to a client that lacks it, unless this head may be out of date."""
         heads = self._roster.heads
         if heads == self._sent_to_clients[link]:
             return
-        if self._council.leader is not None and self._council.me in self._log.voters:
+        if self._election.leader is not None and self._election.me in self._log.voters:
             self._sent_to_clients[link] = heads
             link.tell(CurrentHeads(addresses=heads))

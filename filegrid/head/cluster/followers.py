@@ -50,37 +50,37 @@ class Followers:
         *,
         address: Address,
         certificate_expires_ms: Callable[[], int],
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         log: HeadLog,
         ledger: CommitPipeline,
-        shipping: LogReplicator,
+        replicator: LogReplicator,
         upgrade: RollingUpgrade,
         disk_space: DiskSpace,
-        need_lead: Callable[[], None],
+        require_leadership: Callable[[], None],
     ) -> None:
         self._runtime = runtime
         self._namespace = namespace
         self._roster = roster
         self._address = address
         self._certificate_expires_ms = certificate_expires_ms
-        self._council = council
+        self._election = election_driver
         self._log = log
-        self._ledger = ledger
-        self._shipping = shipping
+        self._pipeline = ledger
+        self._replicator = replicator
         self._upgrade = upgrade
         self._disk_space = disk_space
-        self._need_lead = need_lead
+        self._require_leadership = require_leadership
 
     def replicate_to_all(self) -> None:
         """Replicate the log to all voters and to every other reachable head."""
-        linked = {member for member, _ in self._council.linked()}
-        self._council.admit(linked)
-        self._shipping.serve(linked | self._log.voters)
+        linked = {member for member, _ in self._election.linked()}
+        self._election.admit(linked)
+        self._replicator.serve(linked | self._log.voters)
 
     @property
-    def lack_room(self) -> bool:
+    def lack_space(self) -> bool:
         """Whether too few voters have the free disk space to create more files."""
-        return self._shipping.lacks_room(self._disk_space.is_short)
+        return self._replicator.lacks_room(self._disk_space.is_short)
 
     # Voter changes.
 
@@ -93,8 +93,8 @@ class Followers:
         await self._record_addresses()
         if self._log.configuration_index > self._log.commit_index:
             return
-        me, voters = self._council.me, self._log.voters
-        present = [member for member, _ in self._council.linked()]
+        me, voters = self._election.me, self._log.voters
+        present = [member for member, _ in self._election.linked()]
         removed = self._removed()
         following = next_voters(
             voters, me=me, present=present, removed=removed, ready=self._is_ready
@@ -108,7 +108,7 @@ class Followers:
             await self.configure(set(following))
             return
         target = choose_successor(
-            voters, me=me, present=present, removed=removed, matched=self._shipping.matched
+            voters, me=me, present=present, removed=removed, matched=self._replicator.matched
         )
         if target is not None:
             try:
@@ -122,13 +122,13 @@ class Followers:
 
     async def _record_addresses(self) -> None:
         """Log the address of a head that has returned after a restore, so that all learn it."""
-        reached = {member.name: address for member, address in self._council.linked()}
-        reached[self._council.me.name] = self._address
+        reached = {member.name: address for member, address in self._election.linked()}
+        reached[self._election.me.name] = self._address
         for head in self._namespace.heads():
             if head.wanted and not head.address and head.name in reached:
                 change = AddHead(name=head.name, address=str(reached[head.name]))
                 try:
-                    await self._ledger.propose(journal.Command(add_head=change))
+                    await self._pipeline.propose(journal.Command(add_head=change))
                 except GridError as error:
                     _log.warn(
                         "could not record the address of {name}: {error}",
@@ -138,7 +138,7 @@ class Followers:
                 return  # the next call sees removals that were logged meanwhile
 
     def _is_ready(self, member: Member) -> bool:
-        matched = self._shipping.matched(member)
+        matched = self._replicator.matched(member)
         reads = self._upgrade.link_to(member) is not None
         return reads and bool(matched) and self._log.commit_index - matched <= CAUGHT_UP_ENTRIES
 
@@ -148,7 +148,7 @@ class Followers:
         ]
         change = journal.Configure(voters=named)
         try:
-            await self._ledger.propose(journal.Command(configure=change))
+            await self._pipeline.propose(journal.Command(configure=change))
         except GridError as error:
             _log.warn("could not change the voting heads: {error}", error=error)
 
@@ -165,29 +165,29 @@ class Followers:
         :raises Unavailable: if the target does not catch up in time. This head remains the leader.
         :raises NotLeader: if this head is no longer the leader.
         """
-        if target not in self._log.voters or self._council.link_to(target) is None:
+        if target not in self._log.voters or self._election.link_to(target) is None:
             raise InvalidRequest(
                 "this head cannot become the leader because it has no vote or is unreachable",
                 target.name,
             )
-        if self._log.last_index - self._shipping.matched(target) > CAUGHT_UP_ENTRIES:
+        if self._log.last_index - self._replicator.matched(target) > CAUGHT_UP_ENTRIES:
             raise Unavailable(
                 "this head's log is too far behind for it to become the leader",
                 target.name,
                 advice="try again when it has caught up",
             )
-        self._ledger.pause()
+        self._pipeline.pause()
         try:
             await self._await_catch_up(target)
-            self._need_lead()  # otherwise this could end a later term of this head
+            self._require_leadership()  # otherwise this could end a later term of this head
         except (GridError, CancelledError):  # the caller may have gone, but the term continues
-            self._ledger.resume()
+            self._pipeline.resume()
             raise
-        self._council.hand_over(target)
+        self._election.hand_over(target)
 
     async def _await_catch_up(self, target: Member) -> None:
         deadline_at = self._runtime.clock.seconds() + HAND_OVER_SECONDS
-        while self._shipping.matched(target) < self._log.last_index:
+        while self._replicator.matched(target) < self._log.last_index:
             if self._runtime.clock.seconds() > deadline_at:
                 raise Unavailable("this head did not catch up with the log in time", target.name)
             await self._runtime.sleep(POLL_SECONDS)
@@ -201,8 +201,8 @@ class Followers:
         joined by fewer than half of the chunk servers.
         """
         heads = {
-            self._council.me.name: wire.HeadStatus(
-                name=self._council.me.name,
+            self._election.me.name: wire.HeadStatus(
+                name=self._election.me.name,
                 address=str(self._address),
                 role="leader",
                 log_index=self._namespace.registers().applied_index,
@@ -211,12 +211,12 @@ class Followers:
             )
         }
         voters, removed = self._log.voters, self._removed()
-        expiries = dict(self._shipping.certificate_expiries())
-        for member, address in self._council.linked():
+        expiries = dict(self._replicator.certificate_expiries())
+        for member, address in self._election.linked():
             if member not in voters and member.name in removed:
                 continue
-            stands_by = member in voters and not self._council.is_silent(member)
-            link = self._council.link_to(member)
+            stands_by = member in voters and not self._election.is_silent(member)
+            link = self._election.link_to(member)
             if link is not None:
                 servers, total = count_joined(self._roster, link)
                 stands_by = stands_by and 2 * servers >= total
@@ -224,20 +224,20 @@ class Followers:
                 name=member.name,
                 address=str(address),
                 role="standby" if stands_by else "down",
-                log_index=self._shipping.matched(member),
+                log_index=self._replicator.matched(member),
                 release=release_of(link.peer_hello if link is not None else None),
                 certificate_expires_ms=expiries.get(member.name, 0),
             )
         for name in {voter.name for voter in voters} - heads.keys():
-            last_address = self._council.last_address_of(name)
+            last_address = self._election.last_address_of(name)
             heads[name] = wire.HeadStatus(name=name, address=last_address, role="down")
         return [heads[name] for name in sorted(heads)]
 
     def lacking(self) -> dict[str, str]:
         """Return a reason for each voting head that some live chunk servers have not joined."""
         lacking = {}
-        for member, _ in self._council.linked():
-            link = self._council.link_to(member)
+        for member, _ in self._election.linked():
+            link = self._election.link_to(member)
             if member in self._log.voters and link is not None:
                 servers, total = count_joined(self._roster, link)
                 if servers < total:
@@ -247,7 +247,7 @@ class Followers:
     def missing(self) -> Iterator[str]:
         """Describe each head that should vote, has no vote yet and cannot be reached."""
         present = {one.name for one in self._log.voters}
-        present |= {member.name for member, _ in self._council.linked()}
+        present |= {member.name for member, _ in self._election.linked()}
         for head in self._namespace.heads():
             if head.wanted and head.name not in present:
                 fact = (
@@ -259,14 +259,14 @@ class Followers:
 
     def certificate_expiries(self) -> list[tuple[str, int]]:
         """Return each head's name and certificate expiry, in Unix milliseconds or 0 if unknown."""
-        own = self._council.me.name, self._certificate_expires_ms()
-        return [own, *self._shipping.certificate_expiries()]
+        own = self._election.me.name, self._certificate_expires_ms()
+        return [own, *self._replicator.certificate_expiries()]
 
     def warnings(self) -> Iterator[str]:
         """Yield the status warnings about the other heads."""
         unable = self._upgrade.unable()
         explained = self._removed() | unable.keys()
-        for member, _ in self._council.linked():
+        for member, _ in self._election.linked():
             if member not in self._log.voters and member.name not in explained:
                 yield f"{member.name} is catching up and has no vote yet"
         yield from self._membership_warnings()
@@ -276,7 +276,7 @@ class Followers:
 
     def _membership_warnings(self) -> Iterator[str]:
         voters, removed = {one.name for one in self._log.voters}, self._removed()
-        linked = {member.name for member, _ in self._council.linked()}
+        linked = {member.name for member, _ in self._election.linked()}
         for name in sorted(removed):
             if name in voters:
                 yield f"{name} will be removed as soon as the other heads have a quorum without it"
@@ -288,7 +288,7 @@ class Followers:
             if one.name not in linked:
                 if one.address:
                     yield f"{one.name} was added but cannot be reached at {one.address}"
-            elif away := sorted(voters - linked - {self._council.me.name}):
+            elif away := sorted(voters - linked - {self._election.me.name}):
                 yield (
                     f"{one.name} was added but cannot become a voter while other heads are "
                     f"unreachable: start or remove {', '.join(away)}"

@@ -45,7 +45,7 @@ class Standby:
         *,
         folder: DataFolder,
         log: HeadLog,
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         verdicts: HealthVerdicts,
         namespace: Namespace,
         rollback: RollbackDetector,
@@ -56,7 +56,7 @@ class Standby:
         self._settings = settings
         self._identity = identity
         self._log = log
-        self._council = council
+        self._election = election_driver
         self._verdicts = verdicts
         self._namespace = namespace
         self._rollback = rollback
@@ -75,7 +75,7 @@ class Standby:
         )
         # Losing the link cancels its calls, but a write in progress must complete.
         answer = await shielded(
-            self._log.follow(request, lambda: self._council.obeys(sender, request.epoch))
+            self._log.follow(request, lambda: self._election.obeys(sender, request.epoch))
         )
         if answer.accepted:
             await self._receiver.drop()
@@ -87,25 +87,25 @@ class Standby:
     async def install_state(self, caller: Caller, request: wire.InstallState) -> wire.Appended:
         sender = peer_member(caller.link)
         return await shielded(
-            self._receiver.take(request, lambda: self._council.obeys(sender, request.epoch))
+            self._receiver.take(request, lambda: self._election.obeys(sender, request.epoch))
         )
 
     # Requests from clients.
 
     def refusal(self) -> NotLeader:
         """Return the error for a request that only the leader serves, with the leader's address."""
-        leader = self._council.leader
+        leader = self._election.leader
         where = f"; the leader is {leader.name}" if leader is not None else ""
         return NotLeader(
             f"this head is not the leader{where}",
             self._identity.name,
-            leader=self._council.leader_address,
+            leader=self._election.leader_address,
         )
 
     async def get_status(self, caller: Caller, request: Message) -> Message:
         """Return the leader's status if it is reachable, or else this head's own view."""
-        leader = self._council.leader
-        link = self._council.link_to(leader) if leader is not None else None
+        leader = self._election.leader
+        link = self._election.link_to(leader) if leader is not None else None
         if link is not None and caller.peer.role is not Role.HEAD:
             try:
                 return await link.call(request, head_pb2.Status, timeout_seconds=FORWARD_SECONDS)
@@ -115,7 +115,7 @@ class Standby:
 
     def _leaderless_status(self) -> head_pb2.Status:
         registers, counts = self._namespace.registers(), self._namespace.counts()
-        here = [(self._council.me, self._settings.address), *self._council.linked()]
+        here = [(self._election.me, self._settings.address), *self._election.linked()]
         away = {voter.name for voter in self._log.voters} - {member.name for member, _ in here}
         return head_pb2.Status(
             grid_id=self._identity.grid_id,
@@ -130,13 +130,13 @@ class Standby:
                     name=member.name,
                     address=str(address),
                     role="standby",
-                    log_index=self._log.last_index if member == self._council.me else 0,
+                    log_index=self._log.last_index if member == self._election.me else 0,
                 )
                 for member, address in here
             ]
             + [
                 head_pb2.HeadStatus(
-                    name=name, address=self._council.last_address_of(name), role="down"
+                    name=name, address=self._election.last_address_of(name), role="down"
                 )
                 for name in sorted(away)
             ],
@@ -157,15 +157,15 @@ class Standby:
         """Request leadership if this head is preferred and has been caught up for long enough."""
         if not self._settings.election.priority:
             return
-        leader, log = self._council.leader, self._log
-        follows = leader not in (None, self._council.me)
+        leader, log = self._election.leader, self._log
+        follows = leader not in (None, self._election.me)
         lag = log.commit_index - log.applied_index  # by the leader's last reported commit index
         if self._preference.asks(
             steady=follows and lag <= CAUGHT_UP_ENTRIES,
             lost=self._recent_losses,
             now=self._runtime.clock.seconds(),
         ):
-            self._council.handle(Claim())
+            self._election.handle(Claim())
 
     def _recent_losses(self) -> int:
         """Return how often this head has recently lost leadership, according to the log."""

@@ -50,12 +50,12 @@ class HealthVerdicts:
     def __init__(
         self,
         runtime: Runtime,
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         peers: Sequence[Peer],
         probed: Callable[[], wire.Probed],
     ) -> None:
         self._runtime = runtime
-        self._council = council
+        self._election = election_driver
         self._peers = {peer.name: peer for peer in sorted(peers, key=lambda one: one.name)}
         self._probed = probed
         self._opinions = Opinions(self._peers)
@@ -94,8 +94,8 @@ class HealthVerdicts:
         leadership = Member(verdict.node, verdict.incarnation), verdict.epoch
         verdict_key = (*leadership, verdict.at_ms)
         if verdict_key == self._acted_on or leadership != (
-            self._council.leader,
-            self._council.leader_epoch,
+            self._election.leader,
+            self._election.leader_epoch,
         ):
             return
         against = self._opinions.against(*leadership, now)
@@ -108,7 +108,7 @@ class HealthVerdicts:
             epoch=verdict.epoch,
             evidence="; ".join(f"{name}: {text}" for name, text in against.items()),
         )
-        self._council.handle(Suspect(*leadership))
+        self._election.handle(Suspect(*leadership))
 
     # Status reporting.
 

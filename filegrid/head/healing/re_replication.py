@@ -67,7 +67,7 @@ class Repairer(Worker):
         self._roster = fleet.roster
         self._capacity = fleet.capacity
         self._redundancy = fleet.redundancy
-        self._repair_delay = fleet.restraint
+        self._repair_delay = fleet.repair_delay
         self._namespace = namespace
         self._reach = reach
         self._bytes_per_second = mib_per_second * _MIB or math.inf

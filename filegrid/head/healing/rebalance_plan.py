@@ -24,14 +24,14 @@ class ServerUsage:
     name: str
     rack: str
     held_bytes: int
-    room_bytes: int
+    usable_bytes: int
 
     @property
     def use(self) -> float:
-        return self.held_bytes / self.room_bytes if self.room_bytes else 1.0
+        return self.held_bytes / self.usable_bytes if self.usable_bytes else 1.0
 
     def use_with(self, more_bytes: int) -> float:
-        return (self.held_bytes + more_bytes) / self.room_bytes if self.room_bytes else 1.0
+        return (self.held_bytes + more_bytes) / self.usable_bytes if self.usable_bytes else 1.0
 
 
 class RebalancePlan:
@@ -43,7 +43,7 @@ class RebalancePlan:
     def __init__(self, usages: Sequence[ServerUsage], *, band: float) -> None:
         self._usages = {one.name: one for one in usages}
         self._band = band
-        capacity = sum(one.room_bytes for one in usages)
+        capacity = sum(one.usable_bytes for one in usages)
         self.mean = sum(one.held_bytes for one in usages) / capacity if capacity else 0.0
 
     @property
@@ -55,11 +55,11 @@ class RebalancePlan:
     def bytes_left(self) -> int:
         """The number of bytes that must move to bring every server within the band."""
         over = sum(
-            max(0.0, one.use - self.mean - self._band) * one.room_bytes
+            max(0.0, one.use - self.mean - self._band) * one.usable_bytes
             for one in self._usages.values()
         )
         under = sum(
-            max(0.0, self.mean - self._band - one.use) * one.room_bytes
+            max(0.0, self.mean - self._band - one.use) * one.usable_bytes
             for one in self._usages.values()
         )
         return round(max(over, under))

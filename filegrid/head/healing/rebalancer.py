@@ -154,7 +154,7 @@ class Rebalancer(Worker):
                 name=server.name,
                 rack=server.rack,
                 held_bytes=server.load.held_bytes,
-                room_bytes=server.load.held_bytes + server.load.free_bytes,
+                usable_bytes=server.load.held_bytes + server.load.free_bytes,
             )
             for server in self._roster
             if self._roster.state(server.name) is State.LIVE

@@ -85,7 +85,7 @@ class HeadLog:
         self.moved: Callable[[], None] = lambda: None
         self.grown: Callable[[], None] = lambda: None
         self.followed: Callable[[], int] = lambda: self.last_index
-        self.is_roomy: Callable[[], bool] = lambda: True
+        self.has_ample_space: Callable[[], bool] = lambda: True
         self.failure: GridError | None = None
         self.last_index = max(journal.last_index, namespace.applied_index)
         self.last_epoch = journal.last_epoch or namespace.registers().applied_epoch
@@ -495,7 +495,7 @@ class HeadLog:
         wanted = self._journal.sizes.checkpoint_entries // share
         if self.applied_index - self._checkpointed_index < wanted or self._state.was_full:
             return
-        is_kept = self.is_roomy() and not self._journal.is_too_long
+        is_kept = self.has_ample_space() and not self._journal.is_too_long
         if not is_kept and await self._fits_in_state():  # save unflushed inline data
             await self._state.run_unless_full(self._namespace.persist_inline)
         applied_index = self.applied_index

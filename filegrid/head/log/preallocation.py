@@ -27,7 +27,7 @@ class Preallocator:
             self._tasks.begin(self._write(index))
 
     async def _write(self, index: int) -> None:
-        while index == self._log.last_index and self._log.is_roomy():
+        while index == self._log.last_index and self._log.has_ample_space():
             if not await self._log.preallocate():
                 self._done_index = index
                 return

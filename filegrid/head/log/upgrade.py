@@ -37,19 +37,19 @@ class RollingUpgrade:
     def __init__(
         self,
         log: HeadLog,
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         namespace: NamespaceView,
         *,
         propose: Callable[[journal.Command], Awaitable[journal.Outcome]],
     ) -> None:
         self._log = log
-        self._council = council
+        self._election = election_driver
         self._namespace = namespace
         self._propose = propose
 
     def link_to(self, member: Member) -> Link | None:
         """Return the link to a head, if it is up and the head's release can read the log."""
-        link = self._council.link_to(member)
+        link = self._election.link_to(member)
         return (
             link
             if link is not None and supported_level(link.peer_hello) >= self._log.level
@@ -59,8 +59,8 @@ class RollingUpgrade:
     def unable(self) -> dict[str, str]:
         """Return the connected heads whose release is too old to read the log, with the reason."""
         found = {}
-        for member, _ in self._council.linked():
-            link = self._council.link_to(member)
+        for member, _ in self._election.linked():
+            link = self._election.link_to(member)
             if link is not None and self.link_to(member) is None:
                 found[member.name] = (
                     f"it runs release {release_of(link.peer_hello)}, but the grid's log needs "
@@ -70,10 +70,10 @@ class RollingUpgrade:
 
     def behind(self, level: int) -> dict[str, str]:
         """Return the heads that block raising the log to a level, with the reason."""
-        linked = {member: self._council.link_to(member) for member, _ in self._council.linked()}
+        linked = {member: self._election.link_to(member) for member, _ in self._election.linked()}
         removed = {one.name for one in self._namespace.heads() if not one.wanted}
         found = {}
-        for voter in self._log.voters - linked.keys() - {self._council.me}:
+        for voter in self._log.voters - linked.keys() - {self._election.me}:
             found[voter.name] = "it cannot be reached, so its release is unknown"
         for member, link in linked.items():
             counts = member in self._log.voters or member.name not in removed
@@ -100,7 +100,7 @@ class RollingUpgrade:
             )
         raise Busy(
             "the heads are about to enable the features of a newer release",
-            self._council.me.name,
+            self._election.me.name,
             retry_after_seconds=SOON_SECONDS,
         )
 

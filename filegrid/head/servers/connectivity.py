@@ -82,13 +82,13 @@ class ConnectivityMonitor(Worker):
     def __init__(
         self,
         runtime: Runtime,
-        council: ElectionDriver,
+        election_driver: ElectionDriver,
         roster: Roster,
         namespace: Namespace,
         hand_over: Callable[[Member], Awaitable[None]],
     ) -> None:
         self._runtime = runtime
-        self._council = council
+        self._election = election_driver
         self._roster = roster
         self._namespace = namespace
         self._hand_over = hand_over
@@ -124,12 +124,12 @@ class ConnectivityMonitor(Worker):
         return sum(self._roster.state(one.name) is State.LIVE for one in self._roster)
 
     def _hold_seconds(self) -> float:
-        name, wall_seconds = self._council.me.name, self._runtime.wall_seconds()
+        name, wall_seconds = self._election.me.name, self._runtime.wall_seconds()
         lost = losses(self._namespace.elections(), name, wall_seconds)
         return min(HOLD_SECONDS * 2.0**lost, MAX_HOLD_SECONDS)
 
     async def _hand_over_to_best(self) -> None:
-        members = [member for member, _ in self._council.linked()]
+        members = [member for member, _ in self._election.linked()]
         counts = await gather(map(self._reached_by, members))
         most, best = max(
             ((count or 0, member) for count, member in zip(counts, members, strict=True)),
@@ -155,7 +155,7 @@ class ConnectivityMonitor(Worker):
         """Return how many servers respond to `member`, or None if unknown (as with old
         releases).
         """
-        link = self._council.link_to(member)
+        link = self._election.link_to(member)
         if link is None:
             return None
         try:

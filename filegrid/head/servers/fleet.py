@@ -39,7 +39,7 @@ class Fleet:
     registry: ServerRegistry
     locations: Locations
     redundancy: RedundancyTracker
-    restraint: RepairDelay
+    repair_delay: RepairDelay
 
     @classmethod
     def of(
@@ -48,7 +48,7 @@ class Fleet:
         settings: Settings,
         namespace: NamespaceView,
         *,
-        most_gap_seconds: float,
+        max_gap_seconds: float,
     ) -> Fleet:
         """Create a fleet from the logged servers. Everything else comes from their reports.
 
@@ -57,20 +57,20 @@ class Fleet:
         liveness = Liveness(
             suspect_seconds=settings.chunk.suspect_seconds,
             dead_seconds=settings.chunk.dead_seconds,
-            most_gap_seconds=most_gap_seconds,
+            max_gap_seconds=max_gap_seconds,
         )
         locations, registry = Locations(), ServerRegistry(namespace)
         redundancy = RedundancyTracker(
             namespace, locations, liveness, registry, runtime.clock.seconds
         )
-        restraint = RepairDelay(settings.repair.restraint_seconds)
+        repair_delay = RepairDelay(settings.repair.restraint_seconds)
         roster = Roster(
             runtime,
             liveness=liveness,
             locations=locations,
             redundancy=redundancy,
             registry=registry,
-            restraint=restraint,
+            repair_delay=repair_delay,
             heartbeat_seconds=settings.chunk.heartbeat_seconds,
             suspect_seconds=settings.chunk.suspect_seconds,
             maintenance_seconds=settings.chunk.maintenance_seconds,
@@ -81,7 +81,7 @@ class Fleet:
             registry=registry,
             locations=locations,
             redundancy=redundancy,
-            restraint=restraint,
+            repair_delay=repair_delay,
         )
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:

@@ -43,11 +43,11 @@ class Liveness:
     """
 
     def __init__(
-        self, *, suspect_seconds: float, dead_seconds: float, most_gap_seconds: float
+        self, *, suspect_seconds: float, dead_seconds: float, max_gap_seconds: float
     ) -> None:
         self._suspect_seconds = suspect_seconds
         self._dead_seconds = dead_seconds
-        self._most_gap_seconds = most_gap_seconds
+        self._most_gap_seconds = max_gap_seconds
         self._records: dict[str, _Record] = {}
         self._judged_at: float | None = None
 

@@ -69,7 +69,7 @@ class Roster:
         locations: Locations,
         redundancy: RedundancyTracker,
         registry: ServerRegistry,
-        restraint: RepairDelay,
+        repair_delay: RepairDelay,
         heartbeat_seconds: float,
         suspect_seconds: float,
         maintenance_seconds: float,
@@ -82,7 +82,7 @@ class Roster:
         self._heartbeat_seconds = heartbeat_seconds
         self._suspect_seconds = suspect_seconds
         self._maintenance_seconds = maintenance_seconds
-        self._repair_delay = restraint
+        self._repair_delay = repair_delay
         self.heads: list[str] = []
         """The addresses of heads added since the grid was configured, which servers must also
         join.

@@ -50,7 +50,7 @@ class Led(Checker):
             if not any(self._hear(actor.name, heads) for heads in steady):
                 actor.unheard_at = now
         for heads, since in self._well_since.items():
-            lease_seconds = heads[0]._council._bully._timing.lease_seconds
+            lease_seconds = heads[0]._election._bully._timing.lease_seconds
             waited = now - max(since, self._led_at)
             if waited > MAX_SECONDS + MAX_LEASES * lease_seconds:
                 names = " and ".join(one._identity.name for one in heads)
@@ -62,7 +62,7 @@ class Led(Checker):
         if not well:
             return
         voters = max(well, key=lambda head: head._log.last_index)._log.voters
-        able = [head for head in well if head._council.me in voters]
+        able = [head for head in well if head._election.me in voters]
         for heads in itertools.combinations(able, len(voters) // 2 + 1):
             if self._hear_each_other(heads):
                 yield heads

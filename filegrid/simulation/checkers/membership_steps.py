@@ -31,7 +31,7 @@ class OneByOne(Checker):
 
     def look(self, leading: Sequence[Head]) -> None:
         for head in leading:
-            index, me = head._log._configurations[-1][0], head._council.me
+            index, me = head._log._configurations[-1][0], head._election.me
             if self._seen.get(me) != index:
                 self._seen[me] = index
                 self._judge(head)
@@ -43,7 +43,7 @@ class OneByOne(Checker):
                 raise self.broken(f"{_names(new)} vote at {index}, and {_names(old)} at {before}")
         changing = [index for index, _ in log._configurations if index > log.commit_index]
         if len(changing) > 1:
-            raise self.broken(f"{leader._council.me} began the changes {changing} at once")
+            raise self.broken(f"{leader._election.me} began the changes {changing} at once")
 
 
 def _names(voters: frozenset[Member]) -> str:

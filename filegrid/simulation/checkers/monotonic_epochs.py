@@ -45,10 +45,10 @@ class Epochs(Checker):
         for machine in grid.heads:
             head = machine.node
             if isinstance(head, Head):
-                ballots = head._council._bully._ballots
+                ballots = head._election._bully._ballots
                 if ballots._ballot is not seen.get(machine) and not ballots.storing:
                     seen[machine] = ballots._ballot
-                    self._judge_vote(head._council.me, ballots._ballot)
+                    self._judge_vote(head._election.me, ballots._ballot)
         for machine in grid.chunk_servers:
             server = machine.node
             if isinstance(server, ChunkServer):
@@ -74,8 +74,8 @@ class Epochs(Checker):
     def probe(self) -> None:
         outdated = self.participants.damage.outdated
         for head in self.world.running_heads():
-            if self.world.seconds > outdated.get(head._council.me, math.inf):
-                raise self.broken(f"{head._council.me} lost what it said, and takes part")
+            if self.world.seconds > outdated.get(head._election.me, math.inf):
+                raise self.broken(f"{head._election.me} lost what it said, and takes part")
 
     async def finish(self) -> None:
         await self.world.becomes("not all chunk servers obey the leader", self._all_obey)
@@ -84,7 +84,7 @@ class Epochs(Checker):
         leader = self.world.grid.leading()
         if leader is None:
             return False
-        leadership = leader._namespace.registers().lineage, leader._council.leader_epoch
+        leadership = leader._namespace.registers().lineage, leader._election.leader_epoch
         servers = [machine.node for machine in self.world.grid.chunk_servers]
         return all(
             isinstance(one, ChunkServer) and one._fence._stored == leadership for one in servers

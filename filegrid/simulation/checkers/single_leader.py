@@ -29,7 +29,7 @@ class OneLeader(Checker):
         if len(names) > 1:
             raise self.broken(f"{' and '.join(names)} serve at the same time")
         for name, head in zip(names, leading, strict=True):
-            epoch = head._council.leader_epoch
+            epoch = head._election.leader_epoch
             if (name, epoch) == self._last:
                 return
             self._last = (name, epoch)

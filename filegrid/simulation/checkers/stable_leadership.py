@@ -23,7 +23,7 @@ class Undisturbed(Checker):
         if len(followers) < 2:
             return  # the leader needs them all
         head = followers[-1]
-        lease_seconds = head._council._bully._timing.lease_seconds
+        lease_seconds = head._election._bully._timing.lease_seconds
         network.isolate(head._identity.name)
         await world.sleep(CUT_OFF_LEASES * lease_seconds)
         network.rejoin(head._identity.name)
@@ -35,4 +35,4 @@ class Undisturbed(Checker):
         leader = self.world.grid.leading()
         if leader is None:
             return "nobody"
-        return f"{leader._identity.name} in epoch {leader._council.leader_epoch}"
+        return f"{leader._identity.name} in epoch {leader._election.leader_epoch}"

@@ -215,7 +215,7 @@ class Damage:
         node = machine.node
         if not isinstance(node, Head) or len(heads) < 3 or not self._world.all_heads_vote():
             return False
-        facts = DiskProgress(log_index=node._log.last_index, epoch=node._council._bully.epoch)
+        facts = DiskProgress(log_index=node._log.last_index, epoch=node._election._bully.epoch)
         return (
             self._grid.network.hear_each_other(names)
             and all(one.is_well for one in self._grid.heads)
@@ -225,7 +225,7 @@ class Damage:
     def _told_by(self, node: Head) -> list[DiskProgress]:
         """What each other head knows of the disk of this one."""
         heads = self._world.running_heads()
-        return [one._rollback.told(node._council.me) for one in heads if one is not node]
+        return [one._rollback.told(node._election.me) for one in heads if one is not node]
 
     def _is_known_whole(self, node: Head) -> bool:
         here = DiskProgress(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)
@@ -242,7 +242,7 @@ class Damage:
         self._control.spare(MEETING_SECONDS)
         node = machine.node
         if isinstance(node, Head) and not self._is_known_whole(node):
-            self.outdated[node._council.me] = self._world.seconds + MEETING_SECONDS
+            self.outdated[node._election.me] = self._world.seconds + MEETING_SECONDS
         self._grid.clock.callLater(MEETING_SECONDS, self._replace, machine)
 
     def _replace(self, machine: Machine) -> None:

@@ -19,7 +19,7 @@ class Hearing(HeadsCase):
             self.grid.network.cut(machine.name, f"chunk-{number}")
 
     def epoch(self) -> int:
-        return self.node(self.leader())._council.leader_epoch
+        return self.node(self.leader())._election.leader_epoch
 
     def test_gives_way(self) -> None:
         """Within seconds, to the one head that hears them: what cannot be written waits so long,

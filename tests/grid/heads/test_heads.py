@@ -103,15 +103,15 @@ class Wiped(HeadsCase):
         neither stands nor votes before (R2)."""
         self.put("/f", content(1000))
         machine = self.standbys()[0]
-        before = self.node(machine)._council.me
+        before = self.node(machine)._election.me
         self.wipe(machine)
         head = self.node(machine)
-        now = head._council.me
+        now = head._election.me
         self.assertEqual((now.name, now.incarnation == before.incarnation), (before.name, False))
         seen = []
         while now not in self.node(self.leader())._log.voters:
-            self.assertIs(head._council._bully.state, State.PASSIVE)
-            self.assertEqual(head._council._bully.epoch, 0)
+            self.assertIs(head._election._bully.state, State.PASSIVE)
+            self.assertEqual(head._election._bully.epoch, 0)
             seen.append(frozenset(self.node(self.leader())._log.voters))
             self.grid.advance(0.01)
             self.assertLess(len(seen), 500)

@@ -135,7 +135,7 @@ class Members(HeadsCase):
         self.check_work()
         self.assertIsNot(self.grid.leader(), old)
         self.grid.advance(3)
-        self.assertIs(self.node(old)._council._bully.state, State.PASSIVE)
+        self.assertIs(self.node(old)._election._bully.state, State.PASSIVE)
         self.assertIn(f"{old.name} was removed and still runs", " ".join(self.status().warnings))
         self.assertNotIn(old.name, [one.name for one in self.status().heads])
         self.assertNotIn("down", " ".join(self.status().because))
@@ -199,7 +199,7 @@ class Members(HeadsCase):
             if reaches == 0 and self.node(leader)._leadership is not None:
                 leadership = self.node(leader)._leadership
                 assert leadership is not None
-                if leadership.term.other_heads._is_ready(self.node(machine)._council.me):
+                if leadership.term.other_heads._is_ready(self.node(machine)._election.me):
                     self.cut_from_heads(leader)
             self.grid.advance(0.0001)
         if reaches:

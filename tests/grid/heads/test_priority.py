@@ -77,7 +77,7 @@ class Preferred(HeadsCase):
     def hand_over(self, target: Machine) -> Deferred[None]:
         leadership = self.node(self.leader())._leadership
         assert leadership is not None
-        return self.begin(leadership.hand_over(self.node(target)._council.me))
+        return self.begin(leadership.hand_over(self.node(target)._election.me))
 
     def hand_over_to_one_that_hangs(self, target: Machine) -> tuple[Deferred[None], Deferred[Stat]]:
         """A handover that waits for the disk of its target, and a change that waits for it."""

@@ -85,7 +85,7 @@ class CatchingUp(CatchingUpCase):
         self.grid.advance(10)
         leader = self.grid.leading()
         assert leader is not None and leader._leadership is not None
-        peers = leader._leadership.term.shipping._peers.values()
+        peers = leader._leadership.term.replicator._peers.values()
         self.assertGreater(min(peer.matched for peer in peers), 120)
 
     def test_copy_fails(self) -> None:

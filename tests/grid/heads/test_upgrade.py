@@ -50,7 +50,7 @@ class Upgrading(HeadsCase):
         """Old heads raise no level."""
 
         async def unless_old(upgrade: RollingUpgrade) -> None:
-            if upgrade._council.me.name not in self.old:
+            if upgrade._election.me.name not in self.old:
                 await turn(upgrade)
 
         return unless_old

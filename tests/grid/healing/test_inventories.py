@@ -33,8 +33,8 @@ class Handover(HeadsCase):
         """Right after a change of which the standbys have not heard: they are told later."""
         old = self.leader()
         self.put("/last", b"last")
-        target = self.node(self.standbys()[0])._council.me
-        self.node(old)._council.hand_over(target)
+        target = self.node(self.standbys()[0])._election.me
+        self.node(old)._election.hand_over(target)
         leader = self.node(self.until_another_leads(old))
         self.until(lambda: leader._roster.complete)
         for machine in self.grid.chunk_servers:

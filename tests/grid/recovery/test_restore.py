@@ -227,10 +227,10 @@ class Restoring(RestoreCase):
             self.grid.wait(leader.start())
             leader = self.leader()
         self.grid.advance(2)
-        epoch = self.node(leader)._council.leader_epoch
+        epoch = self.node(leader)._election.leader_epoch
         self.restore()
         new = self.node(self.leader())
-        self.assertLess(new._council.leader_epoch, epoch)
+        self.assertLess(new._election.leader_epoch, epoch)
         self.grid.advance(2)  # its heartbeats raise the fence
         server = self.holders("/f")[0]
         link = new._roster[server].link

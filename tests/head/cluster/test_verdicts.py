@@ -25,10 +25,12 @@ class VerdictsCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
         self.suspected: list[Suspect] = []
-        self.council = SimpleNamespace(leader=A, leader_epoch=5, handle=self.suspected.append)
+        self.election_driver = SimpleNamespace(
+            leader=A, leader_epoch=5, handle=self.suspected.append
+        )
         self.verdicts = HealthVerdicts(
             cast(Any, SimpleNamespace(clock=self.clock)),
-            cast(Any, self.council),
+            cast(Any, self.election_driver),
             PEERS,
             lambda: wire.Probed(leader=A.name, epoch=5),
         )

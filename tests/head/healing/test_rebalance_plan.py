@@ -16,7 +16,7 @@ RACKS = {f"c{number}": f"r{number % 3}" for number in range(6)}
 def balancing(*held: int, band: float = 0.05) -> RebalancePlan:
     return RebalancePlan(
         [
-            ServerUsage(name=name, rack=RACKS[name], held_bytes=size, room_bytes=ROOM)
+            ServerUsage(name=name, rack=RACKS[name], held_bytes=size, usable_bytes=ROOM)
             for name, size in zip(RACKS, held, strict=False)
         ],
         band=band,
@@ -55,9 +55,9 @@ class Choices(SynchronousTestCase):
         those above the mean share all the same."""
         one = RebalancePlan(
             [
-                ServerUsage(name="c0", rack="r0", held_bytes=950, room_bytes=ROOM),
-                ServerUsage(name="c3", rack="r0", held_bytes=500, room_bytes=ROOM),
-                ServerUsage(name="c1", rack="r1", held_bytes=0, room_bytes=1000 * ROOM),
+                ServerUsage(name="c0", rack="r0", held_bytes=950, usable_bytes=ROOM),
+                ServerUsage(name="c3", rack="r0", held_bytes=500, usable_bytes=ROOM),
+                ServerUsage(name="c1", rack="r1", held_bytes=0, usable_bytes=1000 * ROOM),
             ],
             band=0.05,
         )

@@ -48,8 +48,8 @@ class Turns(HeadLogTestCase):
 
     def test_little_room(self) -> None:
         """A disk that gets full has none, until there is room again (R22)."""
-        for is_roomy, steps in ((False, 0), (True, 3)):
-            self.patch(self.log, "is_roomy", is_roomy.__bool__)
+        for has_ample_space, steps in ((False, 0), (True, 3)):
+            self.patch(self.log, "has_ample_space", has_ample_space.__bool__)
             self.ahead.turn()
             self.assertEqual(self.steps(), steps)
 

@@ -143,7 +143,7 @@ class ShippingCase(unittest.SynchronousTestCase):
         self.pass_time(1)
         self.wire = Wire(self.clock, self.follower)
         self.linked = True
-        self.shipping = LogReplicator(
+        self.replicator = LogReplicator(
             self.leader.runtime,
             self.leader.log,
             me=A,
@@ -153,13 +153,13 @@ class ShippingCase(unittest.SynchronousTestCase):
             install=self.install,
             rollback=Mock(spec=RollbackDetector),
         )
-        self.leader.log.grown = self.shipping.tell
-        self.leader.log.moved = self.shipping.count
+        self.leader.log.grown = self.replicator.tell
+        self.leader.log.moved = self.replicator.count
 
     def follow(self) -> None:
         """A leader and one other head, which has all of its log."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(1))
         self.pass_time(1)
 
@@ -195,8 +195,8 @@ class ShippingCase(unittest.SynchronousTestCase):
         return self.successResultOf(reading)
 
     def finish(self) -> None:
-        self.shipping.end()
-        ended = Deferred.fromCoroutine(self.shipping.ended())
+        self.replicator.end()
+        ended = Deferred.fromCoroutine(self.replicator.ended())
         self.pass_time(1)
         self.successResultOf(ended)
 
@@ -205,7 +205,7 @@ class Ships(ShippingCase):
     def test_commits(self) -> None:
         """An entry of its own epoch that a majority holds commits itself and all before it (R4)."""
         self.world(configured([1, 1, 2], A, B, C), [], epoch=3)
-        self.shipping.serve({B, C})
+        self.replicator.serve({B, C})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 3)
         self.assertEqual(self.leader.log.commit_index, 0)  # though a majority holds all of it
@@ -221,11 +221,11 @@ class Ships(ShippingCase):
         self.follow()
         self.follower = Head(self.clock, B, self.whole(self.follower))
         self.wire = Wire(self.clock, self.follower)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.applied_index, 2)
         count = len(self.wire.sent)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(1)
         self.assertEqual(len(self.wire.sent), count)
         self.finish()
@@ -234,7 +234,7 @@ class Ships(ShippingCase):
         """What the leader alone holds is not committed, however long it takes."""
         self.world(configured([1], A, B, C), [], epoch=2)
         self.linked = False
-        self.shipping.serve({B, C})
+        self.replicator.serve({B, C})
         self.append(self.entry(2))
         self.pass_time(10)
         self.assertEqual(self.leader.log.commit_index, 0)
@@ -246,7 +246,7 @@ class Ships(ShippingCase):
     def test_refused_and_sent_again(self) -> None:
         """In a log with other entries the place is found from where on it is to be made ours."""
         self.world(configured([1, 1, 1, 3, 3, 3], A, B), configured([1, 1, 2, 2], A, B), epoch=4)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(4))
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
@@ -257,7 +257,7 @@ class Ships(ShippingCase):
         """Thousands of other entries, as of a leader that was cut off, are passed in few steps."""
         self.world(configured([1] * 99 + [3] * 3000, A, B), configured([1] * 99 + [2] * 2500, A, B),
                    epoch=4)  # fmt: skip
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(2)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
         sought = [one.prev_index for one in self.wire.sent if one.prev_index > 99]
@@ -269,7 +269,7 @@ class Ships(ShippingCase):
         self.patch(HeadLog, "first_index", 90)
         self.world(configured([1] * 99 + [3] * 100, A, B), configured([1] * 99 + [2] * 80, A, B),
                    epoch=4)  # fmt: skip
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
         self.assertEqual(min(one.prev_index for one in self.wire.sent), 90)
@@ -278,7 +278,7 @@ class Ships(ShippingCase):
     def test_far_behind(self) -> None:
         """One that lacks thousands of entries gets them in bounded messages, without searching."""
         self.world(configured([1] * 5000, A, B), [], epoch=1)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(2)
         self.assertEqual(self.follower.log.last_index, 5000)
         most = max(len(request.entries) for request in self.wire.sent)
@@ -293,7 +293,7 @@ class Ships(ShippingCase):
         for one in log[3:5]:
             one.command.barrier.leader = "x" * 200
         self.world(log, [], epoch=1)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 9)
         self.finish()
@@ -312,7 +312,7 @@ class Ships(ShippingCase):
         """What somebody who follows another answers counts for nothing."""
         self.world(configured([1], A, B), configured([1], A, B), epoch=2)
         self.wire.obeyed = False
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(2))
         self.pass_time(1)
         self.assertEqual(self.leader.log.commit_index, 0)
@@ -324,7 +324,7 @@ class Ships(ShippingCase):
         self.world(configured([1], A, B), [], epoch=2)
         fates = iter(["unanswered", "lost"])
         self.wire.fate = lambda: next(fates, "arrives")
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(2))
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
@@ -342,7 +342,7 @@ class Ships(ShippingCase):
     def test_no_waiting(self) -> None:
         """An entry is on its way at once, also while a commit waits to be told."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(1))
         for _ in range(10):
             begun = self.clock.seconds()
@@ -356,7 +356,7 @@ class Ships(ShippingCase):
     def test_removed(self) -> None:
         """A head that is to have no vote any more hears of it only when that is committed."""
         self.world(configured([1], A, B, C), [], epoch=1)
-        self.shipping.serve({B, C})
+        self.replicator.serve({B, C})
         self.append(self.entry(1))
         self.pass_time(1)
         without = self.entry(1)
@@ -367,7 +367,7 @@ class Ships(ShippingCase):
         self.assertEqual((self.leader.log.last_index, self.follower.log.last_index), (3, 2))
         self.assertLess(len(self.wire.sent) - sent, 5)
         self.leader.log.commit_to(3)
-        self.shipping.tell()
+        self.replicator.tell()
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 3)
         self.assertEqual(self.follower.log.commit_index, 3)
@@ -376,7 +376,7 @@ class Ships(ShippingCase):
     def test_new_head_before_any_commit(self) -> None:
         """An empty head without a vote waits for the first commit of a term, quietly."""
         self.world(configured([1], A, C), [], epoch=2)
-        self.shipping.serve({B, C})
+        self.replicator.serve({B, C})
         self.append(self.entry(2))
         self.pass_time(10)
         self.assertEqual(self.follower.log.last_index, 0)
@@ -415,13 +415,13 @@ class Ships(ShippingCase):
         """Once the term has ended nothing is sent, and nothing more is committed by it."""
         self.world(configured([1], A, B), [], epoch=2)
         self.linked = False
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.append(self.entry(2))
-        self.shipping.end()
+        self.replicator.end()
         self.linked = True
         self.pass_time(1)
         self.assertEqual(self.wire.sent, [])
-        self.shipping.count()
+        self.replicator.count()
         self.assertEqual(self.leader.log.commit_index, 0)
         self.finish()
 
@@ -429,8 +429,8 @@ class Ships(ShippingCase):
         """What is read while the term ends is not sent: it may be of two logs."""
         self.world(configured([1] * 3, A, B), [], epoch=2)
         self.leader.log._cache.clear()  # so that the log is read from the disk
-        self.shipping.serve({B})
-        self.shipping.end()
+        self.replicator.serve({B})
+        self.replicator.end()
         self.pass_time(1)
         self.assertEqual(self.wire.sent, [])
         self.finish()
@@ -438,14 +438,14 @@ class Ships(ShippingCase):
     def test_one_that_is_served_no_more(self) -> None:
         """A head that has left gets nothing, and can come back."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         self.pass_time(1)
-        self.shipping.serve(set())
+        self.replicator.serve(set())
         self.append(self.entry(1))
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 1)
-        self.assertEqual(self.shipping.matched(B), 0)
-        self.shipping.serve({B})
+        self.assertEqual(self.replicator.matched(B), 0)
+        self.replicator.serve({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 2)
         self.finish()
@@ -471,7 +471,7 @@ class AnyLogs(ShippingCase):
         self.world(mine, other, epoch=20)
         self.wire.fate = lambda: rng.choice(("arrives", "arrives", "lost", "unanswered"))
         self.wire.seconds = seconds
-        self.shipping.serve({B})
+        self.replicator.serve({B})
         for _ in range(6):
             self.append(self.entry(20))
         self.pass_time(20)

@@ -9,7 +9,7 @@ from filegrid.head.servers.liveness import Liveness, State
 
 class JudgeCase(SynchronousTestCase):
     def setUp(self) -> None:
-        self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=1)
+        self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, max_gap_seconds=1)
         self.liveness.joined("a", 0.0)
         self.liveness.judge(0.0)
 

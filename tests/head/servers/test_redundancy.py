@@ -16,7 +16,7 @@ class OneServer(NamespaceTestCase):
         super().setUp()
         self.now = 0.0
         self.locations = Locations()
-        liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=1)
+        liveness = Liveness(suspect_seconds=2, dead_seconds=5, max_gap_seconds=1)
         liveness.joined("a", 0.0)
         namespace = self.grid.namespace
         self.redundancy = RedundancyTracker(
@@ -103,7 +103,7 @@ class DeadServer(NamespaceTestCase):
         self.grid.put("/a", *self.others, self.lost, replication=1)
         locations.add("live", self.others)
         locations.add("dead", [self.lost])
-        self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, most_gap_seconds=10)
+        self.liveness = Liveness(suspect_seconds=2, dead_seconds=5, max_gap_seconds=10)
         self.liveness.joined("live", 6.0)
         self.liveness.joined("dead", 0.0)
         self.redundancy = RedundancyTracker(

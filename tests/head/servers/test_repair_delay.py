@@ -13,11 +13,11 @@ RACKS = {f"c{number}": f"r{number % 3}" for number in range(9)}
 
 class Restraints(SynchronousTestCase):
     def setUp(self) -> None:
-        self.restraint = RepairDelay(15.0)
+        self.repair_delay = RepairDelay(15.0)
 
     def die(self, now: float, *names: str, racks: dict[str, str] = RACKS) -> float:
-        self.restraint.died(names, racks, now)
-        return self.restraint.seconds_left(now)
+        self.repair_delay.died(names, racks, now)
+        return self.repair_delay.seconds_left(now)
 
     def test_one(self) -> None:
         """One server that dies is repaired at once, though it be the only one of its rack, or
@@ -29,7 +29,7 @@ class Restraints(SynchronousTestCase):
         """A third of all is not yet too many; more is."""
         self.assertEqual(self.die(0.0, "c0", "c1", "c2"), 0)
         self.assertEqual(self.die(1.0, "c3"), 15)
-        self.assertEqual(self.restraint.vanished, ["c0", "c1", "c2", "c3"])
+        self.assertEqual(self.repair_delay.vanished, ["c0", "c1", "c2", "c3"])
 
     def test_rack(self) -> None:
         """A whole rack is too many, however few its servers are."""
@@ -47,16 +47,16 @@ class Restraints(SynchronousTestCase):
     def test_ends(self) -> None:
         """It ends by itself, when one of them returns, and when a person says so."""
         self.assertEqual(self.die(0.0, "c0", "c1", "c2", "c3"), 15)
-        self.assertEqual(self.restraint.seconds_left(5.0), 10)
-        self.assertEqual(self.restraint.seconds_left(15.0), 0)
+        self.assertEqual(self.repair_delay.seconds_left(5.0), 10)
+        self.assertEqual(self.repair_delay.seconds_left(15.0), 0)
         self.assertEqual(self.die(100.0, "c0", "c1", "c2", "c3"), 15)
-        self.restraint.returned("c8")
-        self.assertEqual(self.restraint.seconds_left(100.0), 15)
-        self.restraint.returned("c2")
-        self.assertEqual(self.restraint.seconds_left(100.0), 0)
+        self.repair_delay.returned("c8")
+        self.assertEqual(self.repair_delay.seconds_left(100.0), 15)
+        self.repair_delay.returned("c2")
+        self.assertEqual(self.repair_delay.seconds_left(100.0), 0)
         self.assertEqual(self.die(200.0, "c0", "c1", "c2", "c3"), 15)
-        self.restraint.go()
-        self.assertEqual(self.restraint.seconds_left(200.0), 0)
+        self.repair_delay.go()
+        self.assertEqual(self.repair_delay.seconds_left(200.0), 0)
 
     @settings(max_examples=50, deadline=None, database=None)
     @given(
@@ -66,9 +66,9 @@ class Restraints(SynchronousTestCase):
     )
     def test_bounded(self, deaths: list[tuple[int, str]]) -> None:
         """Whatever dies when, nothing is held back for longer than the time after the last."""
-        self.restraint, now = RepairDelay(15.0), 0.0
+        self.repair_delay, now = RepairDelay(15.0), 0.0
         for seconds, name in deaths:
             now += seconds
-            self.restraint.died([name], RACKS, now)
-            self.assertLessEqual(self.restraint.seconds_left(now), 15.0)
-        self.assertEqual(self.restraint.seconds_left(now + 15.0), 0)
+            self.repair_delay.died([name], RACKS, now)
+            self.assertLessEqual(self.repair_delay.seconds_left(now), 15.0)
+        self.assertEqual(self.repair_delay.seconds_left(now + 15.0), 0)
