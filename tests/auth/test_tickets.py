@@ -39,9 +39,13 @@ class Tickets(SynchronousTestCase):
         """It opens one thing to one client, and tells how late it is."""
         self.assertEqual(self.keys.check(self.ticket, CHUNK, "ann"), 7)
         self.assertIn("another client", self.refusal(self.keys, self.ticket, name="bob"))
-        self.assertIn("something else", self.refusal(self.keys, self.ticket, what=bytes(16)))
+        self.assertIn(
+            "not valid for this request", self.refusal(self.keys, self.ticket, what=bytes(16))
+        )
         session = session_scope(CHUNK)
-        self.assertIn("something else", self.refusal(self.keys, self.ticket, what=session))
+        self.assertIn(
+            "not valid for this request", self.refusal(self.keys, self.ticket, what=session)
+        )
         self.assertIn("is missing", self.refusal(self.keys, b""))
 
     def test_ends(self) -> None:
@@ -49,13 +53,13 @@ class Tickets(SynchronousTestCase):
         for period in (1, 7, 8):
             self.keys.check(self.ticket, CHUNK, "ann")
             self.assertEqual(replace(self.keys, period=period).check(self.ticket, CHUNK, "ann"), 7)
-        self.assertIn("has ended", self.refusal(replace(self.keys, period=9), self.ticket))
+        self.assertIn("has expired", self.refusal(replace(self.keys, period=9), self.ticket))
 
     def test_secrets(self) -> None:
         """The last one is not used yet: who has heard of no later one knows that in use."""
         for newest in (3, 4):
             keys(period=7, newest=newest).check(self.ticket, CHUNK, "ann")
-        self.assertIn("has ended", self.refusal(keys(period=7, newest=5), self.ticket))
+        self.assertIn("has expired", self.refusal(keys(period=7, newest=5), self.ticket))
         keys(period=7, newest=2).check(self.ticket, CHUNK, "ann")
         behind = keys(period=7, newest=1)
         self.assertRaises(Unavailable, behind.check, self.ticket, CHUNK, "ann")

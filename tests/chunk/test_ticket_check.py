@@ -99,7 +99,9 @@ class GateTests(SynchronousTestCase):
         for _ in range(100):
             self.is_open(self.gate)
         self.is_open(self.gate, KEYS.maker("bob")(CHUNK))
-        self.assertEqual(told, ["a head's ticket is missing", "its ticket is for another client"])
+        self.assertEqual(
+            told, ["the access ticket is missing", "the access ticket was issued to another client"]
+        )
         self.now += gate_module.LOG_INTERVAL_SECONDS
         self.is_open(self.gate)
         self.assertEqual(len(told), 3)

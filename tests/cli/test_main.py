@@ -124,7 +124,7 @@ class SharedOptionTests(RunTest):
         self.patch(heads, "open_grid", lambda: nullcontext(grid))
         self.patch(heads, "LOOK_SECONDS", 0.01)
         code, _, err = self.result("heads", "add", "head-4", "h:1", "--timeout", "0.02")
-        self.assertEqual((code, "not done within 0.02 s" in err), (5, True))
+        self.assertEqual((code, "did not finish within 0.02 s" in err), (5, True))
 
 
 class NodesTests(SynchronousTestCase):
@@ -172,7 +172,7 @@ class NodesTests(SynchronousTestCase):
         (self.folder / "run").mkdir(parents=True)
         save_home(self.folder, Home(shape=Shape(), ports={"head-1": 1, "chunk-1": 2}))
         for verb in ("stop", "kill"):
-            self.assertEqual(self.invoke(verb, "chunk-1"), (0, "chunk-1 does not run\n"))
+            self.assertEqual(self.invoke(verb, "chunk-1"), (0, "chunk-1 is not running\n"))
             self.assertEqual(self.invoke(verb, "chunk-9")[0], 2)
         self.assertEqual(self.invoke("down"), (0, ""))
 

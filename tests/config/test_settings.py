@@ -106,31 +106,32 @@ class LoadTests(FolderTest):
         """A misspelt key is named, with the one that was meant."""
         self.assertEqual(
             self.refused("[grid]\nreplicaton = 3\n"),
-            "grid.replicaton: there is no such setting; did you mean grid.replication?",
+            "grid.replicaton: unknown setting; did you mean grid.replication?",
         )
 
     def test_key_in_wrong_section(self) -> None:
         """A key in another's section is answered with where it belongs."""
         self.assertEqual(
             self.refused("[grid]\nlease_seconds = 3\n"),
-            "grid.lease_seconds: there is no such setting; did you mean election.lease_seconds?",
+            "grid.lease_seconds: unknown setting; did you mean election.lease_seconds?",
         )
 
     def test_unknown_section(self) -> None:
         """A section that nobody reads is refused, also when it is empty."""
-        self.assertEqual(self.refused("[gird]\n"), "gird: there is no such section")
+        self.assertEqual(self.refused("[gird]\n"), "gird: unknown section")
 
     def test_key_of_another_role(self) -> None:
         """A head's file has no chunk server's keys."""
         self.assertEqual(
-            self.refused("[scrub]\ndays = 3\n"), "scrub.days: a head has no such setting; remove it"
+            self.refused("[scrub]\ndays = 3\n"),
+            "scrub.days: this setting does not apply to a head node; remove it",
         )
 
     def test_out_of_range(self) -> None:
         """A number out of range is told with the range."""
         self.assertEqual(
             self.refused("[grid]\nreplication = 0\n"),
-            "grid.replication: 0 is not allowed; give a whole number from 1 to 16",
+            "grid.replication: invalid value 0; expected an integer from 1 to 16",
         )
 
     def test_wrong_types(self) -> None:
@@ -150,7 +151,9 @@ class LoadTests(FolderTest):
 
     def test_order_of_silences(self) -> None:
         """A server that is dead before it is suspect makes no sense."""
-        self.assertIn("too rare", self.refused("[chunk]\ndead_seconds = 1.0\n"))
+        self.assertIn(
+            "not shorter than the heartbeat timeout", self.refused("[chunk]\ndead_seconds = 1.0\n")
+        )
 
     def test_lost_probe(self) -> None:
         """A silence in which no probe could be lost is too short."""
@@ -170,7 +173,7 @@ class LoadTests(FolderTest):
         self.assertEqual(made.node.health[2].address, Address("::1", 3))
         for wrong in ("a=h:1,b=h:2", "a=h:1,a=h:2,a=h:3"):
             error = self.assertRaises(InvalidRequest, said, wrong)
-            self.assertIn("name an odd number of health nodes, each once", str(error))
+            self.assertIn("list an odd number of them, each once", str(error))
         error = self.assertRaises(InvalidRequest, said, "h:1")
         self.assertIn("give a list of NAME=HOST:PORT", str(error))
 
@@ -179,7 +182,7 @@ class LoadTests(FolderTest):
         self.patch(os.path, "expanduser", lambda path: path)
         self.assertRaises(NoSuchPath, find_client_config, None, {})
         error = self.assertRaises(InvalidRequest, find_client_config, "~/grid.toml", {})
-        self.assertIn("~/grid.toml: the home of this user is not known; set HOME", str(error))
+        self.assertIn("~/grid.toml: cannot determine the user's home folder; set HOME", str(error))
 
     def test_encodings(self) -> None:
         """The mark that some editors put before UTF-8 is nothing; other encodings are named."""
@@ -189,10 +192,13 @@ class LoadTests(FolderTest):
         self.assertEqual(load(path, "head").tls.certificate.name, "Jörg.pem")
         line = text[: text.index("ö")].count("\n") + 1
         for encoding, said in (
-            ("utf-16", "is in UTF-16; save it as UTF-8"),
-            ("utf-16-be", "is in UTF-16, or is no text; save it as UTF-8"),
-            ("utf-32", "is in UTF-32; save it as UTF-8"),
-            ("cp1252", f"line {line} is not in UTF-8, but in a code page such as Windows-1252"),
+            ("utf-16", "encoded in UTF-16; save it as UTF-8"),
+            ("utf-16-be", "encoded in UTF-16, or is not text; save it as UTF-8"),
+            ("utf-32", "encoded in UTF-32; save it as UTF-8"),
+            (
+                "cp1252",
+                f"line {line} is not valid UTF-8 (it may be in a code page such as Windows-1252)",
+            ),
         ):
             path.write_bytes(text.encode(encoding))
             error = self.assertRaises(InvalidRequest, load, path, "head")
@@ -231,7 +237,7 @@ class LoadTests(FolderTest):
         """A file that is not TOML, or has keys outside of sections, is refused in a line."""
         self.assertRaises(InvalidRequest, load, self.write("a = = b"), "head")
         error = self.assertRaises(InvalidRequest, load, self.write("a = 1"), "head")
-        self.assertIn("stands outside of any section", str(error))
+        self.assertIn("this key is not in a section", str(error))
         self.assertRaises(NoSuchPath, load, self.folder / "none.toml", "head")
 
     def test_few_and_documented(self) -> None:
@@ -286,7 +292,7 @@ class OptionsTests(FolderTest):
         error = self.assertRaises(InvalidRequest, options.settings)
         self.assertEqual(
             str(error),
-            'command line: grid.replication: "many" is not allowed;'
+            'command line: grid.replication: invalid value "many";'
             " give a whole number from 1 to 16",
         )
         self.assertRaises(usage.UsageError, Head().parseOptions, ["--scrub-days", "3"])
@@ -320,7 +326,7 @@ class ClientConfigTests(FolderTest):
         """A client without heads has nobody to ask."""
         text = '[grid]\nid = "g"\nheads = []\n[tls]\ncertificate = "c"\nauthority = "a"\n'
         error = self.assertRaises(InvalidRequest, load_client, self.write(text))
-        self.assertIn("grid.heads: names no head", str(error))
+        self.assertIn("grid.heads: no heads are listed", str(error))
 
     def test_order(self) -> None:
         """What was said comes first, then FILEGRID_GRID, ./grid.toml and the home folder."""

@@ -165,7 +165,7 @@ class StartTests(GridTest):
     def test_silent(self) -> None:
         """A start that fails without a word names the log."""
         error = self.assertRaises(Unavailable, self.grid("raise SystemExit(1)").start, "chunk-1")
-        self.assertIn(f"it said nothing; see {self.folder}/log/chunk-1.log", str(error))
+        self.assertIn(f"no error message was logged; see {self.folder}/log/chunk-1.log", str(error))
 
     def test_arguments(self) -> None:
         """A node gets its pid file, log and settings; one that runs is left alone."""

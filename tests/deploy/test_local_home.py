@@ -172,9 +172,9 @@ class SameTests(HomeTest):
         check_same(self.home, {"heads": 1, "base_port": 7100}, {"scrub.days": "7"})
 
     def test_contradiction(self) -> None:
-        """A flag that says something else is refused with what the grid was made with."""
+        """A flag that says something else is refused with what the grid was created with."""
         error = self.assertRaises(InvalidRequest, check_same, self.home, {"chunk_servers": 5}, {})
-        self.assertIn("--chunk-servers 5: this grid was made with 4", str(error))
+        self.assertIn("--chunk-servers 5: this grid was created with 4", str(error))
         for settings in ({"scrub.days": "8"}, {"grid.replication": "2"}):
             self.assertRaises(InvalidRequest, check_same, self.home, {}, settings)
 

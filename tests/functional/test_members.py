@@ -56,7 +56,8 @@ class Growing(RealGrid):
             self.join("head", name)
             address = self.address(name)
             self.assertIn(
-                "has a vote", self.filegrid("heads", "add", name, address, *self.operator)
+                "is now a voting member",
+                self.filegrid("heads", "add", name, address, *self.operator),
             )
         self.assertEqual([one["role"] for one in self.status()["heads"]].count("standby"), 2)
         self.join("chunk", "chunk-9")

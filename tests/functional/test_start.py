@@ -170,7 +170,9 @@ class PortTests(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", 0)) as server:
             taken = Address("127.0.0.1", server.getsockname()[1])
             error = self.assertRaises(Unavailable, check_port, taken)
-            self.assertIn(f"{taken}: cannot listen here: Address already in use", str(error))
+            self.assertIn(
+                f"{taken}: cannot listen on this address (Address already in use)", str(error)
+            )
         check_port(taken)
 
 

@@ -47,7 +47,7 @@ class Watching(SynchronousTestCase):
     def test_health(self) -> None:
         """Everybody may ask whether it lives, and whether it is ready: why it is not, it says."""
         self.assertEqual(self.ask("/health/live"), (200, "ok\n"))
-        self.assertEqual(self.ask("/health/ready"), (503, "it is starting"))
+        self.assertEqual(self.ask("/health/ready"), (503, "the node is starting"))
         self.monitor.started = True
         self.assertEqual(self.ask("/health/ready"), (200, "ok\n"))
         self.node.why = "no head leads"

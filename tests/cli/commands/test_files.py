@@ -100,7 +100,7 @@ class Transfers(CommandCase):
         self.assertEqual(self.blocking.stat("/f").replication, 2)
         code, _, err = self.result("put", local, "/many", "--replication", "9")
         self.assertEqual(code, 0)
-        self.assertIn("5 chunk servers can have replicas, and 9 are asked for", err)
+        self.assertIn("9 replicas were requested, but the grid has only 5 usable", err)
         back = self.folder / "back"
         self.do("get", "/f", back)
         self.assertEqual(back.read_bytes(), data)
@@ -512,7 +512,7 @@ class Condition(CommandCase):
     def test_fsck(self) -> None:
         """fsck ends with 0 where all is well, 6 where something is corrupt, and says what."""
         self.put("/f", content(CHUNK))
-        self.assertIn("all is well", self.do("fsck"))
+        self.assertIn("no problems found", self.do("fsck"))
         well = self.json("fsck", "/f", "--verify")
         self.assertEqual((well["ok"], well["checked_replicas"], well["corrupt"]), (True, 3, []))
         self.flip("/f", self.holders("/f")[0])

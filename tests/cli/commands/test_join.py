@@ -93,7 +93,7 @@ class Written(RunTest):
         home = self.home(Role.HEALTH)
         with self.assertRaises(InvalidRequest) as raised:
             home.fill(self.answer(home, Role.HEALTH, "b=10.0.0.2:7301"))
-        self.assertIn("name an odd number of health nodes", str(raised.exception))
+        self.assertIn("list an odd number of them", str(raised.exception))
         again = self.home(Role.HEALTH, node__health=",".join(peers))
         self.assertEqual(again.key.private_numbers(), home.key.private_numbers())
         again.fill(self.answer(again, Role.HEALTH, "b=10.0.0.2:7301"))
@@ -157,13 +157,13 @@ class Written(RunTest):
             self.patch(join, "datetime", Mock(now=lambda _, now=now: now))
             with self.assertRaises(NotPermitted) as raised:
                 join._check_clock(made)
-            self.assertIn("set the clock where it is wrong", str(raised.exception))
+            self.assertIn("correct the clock if it is wrong", str(raised.exception))
 
     def test_words(self) -> None:
         """Invitations and times that are none end in one line, before anybody is asked."""
         code, _, said = self.result("join", "hello", "--home", str(self.folder))
         self.assertEqual((code, said.count("\n")), (2, 1))
-        self.assertIn("is no invitation", said)
+        self.assertIn("is not an invitation", said)
         code, _, said = self.result("invite", "chunk", "c", "--expires", "soon")
         self.assertEqual(code, 2)
-        self.assertIn("write 90s, 30m, 1h or 7d", said)
+        self.assertIn("such as 90s, 30m, 1h or 7d", said)

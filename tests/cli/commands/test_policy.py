@@ -26,7 +26,7 @@ class PolicyCommands(CommandCase):
         self.assertEqual(self.fails("policy", "set", "/logs")[0], 2)
         code, _, err = self.result("policy", "set", "/logs", "--replication", 6)
         self.assertEqual(code, 0)
-        self.assertIn("5 chunk servers can have replicas, and 6 are asked for", err)
+        self.assertIn("6 replicas were requested, but the grid has only 5 usable", err)
 
     def test_quota(self) -> None:
         """A quota is set in units that people write; passing it ends with exit code 8."""

@@ -97,8 +97,11 @@ class Simulate(SynchronousTestCase):
             (("--seeds", "9-3"), "9-3 is empty"),
             (("--seeds", "x"), "neither a number nor a range"),
             (("--faults", "earthquake"), "kill-head"),
-            (("--only", "1,b"), "no list of numbers"),
-            (("--vary", "--chunk-servers", "4"), "--vary draws what --chunk-servers says"),
+            (("--only", "1,b"), "not a comma-separated list of numbers"),
+            (
+                ("--vary", "--chunk-servers", "4"),
+                "--vary and --chunk-servers cannot be used together",
+            ),
         ):
             done = self.simulate(*arguments)
             self.assertEqual(done.exit_code, 2)

@@ -33,7 +33,7 @@ class WaitingTests(GridCase):
         self.run_(notices.explain_wait(self.client))
         (line,) = self.said
         self.assertIn("filegrid: no head can be reached (head-1:7000: ", line)
-        self.assertIn("waiting for it, up to 30 s", line)
+        self.assertIn("waiting up to 30 s", line)
         for head in self.grid.heads:
             self.grid.wait(head.start())
         self.grid.advance(5)
@@ -46,7 +46,7 @@ class WaitingTests(GridCase):
         self.grid.advance(5)
         self.run_(notices.explain_wait(self.client))
         (line,) = self.said
-        self.assertIn("filegrid: no head leads yet", line)
+        self.assertIn("filegrid: no leader has been elected yet", line)
         for head in self.grid.heads[1:]:
             self.grid.wait(head.start())
         self.grid.advance(5)
@@ -59,4 +59,4 @@ class WaitingTests(GridCase):
             grid: Any = SimpleNamespace(client=client, runner=SimpleNamespace(post=lambda _: None))
             notices.start_notices(grid)
             self.assertEqual(len(self.said), count, self.said)
-        self.assertIn(f"your certificate ends on {ends:%Y-%m-%d}", self.said[0])
+        self.assertIn(f"your certificate expires on {ends:%Y-%m-%d}", self.said[0])

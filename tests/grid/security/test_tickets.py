@@ -104,19 +104,21 @@ class Refused(TicketsCase):
         """A ticket opens one chunk to one client, and lets nobody write."""
         ticket = self.one.ticket
         self.ask(read(self.one, ticket), self.one)
-        self.assertIn("something else", self.refused(read(self.other, ticket), self.other))
+        self.assertIn(
+            "not valid for this request", self.refused(read(self.other, ticket), self.other)
+        )
         other = self.new_client("client-2")
         self.assertIn("another client", self.refused(read(self.one, ticket), self.one, other))
         self.run_(other.close())
         write = wire.WriteChunk(chunk_id=self.one.chunk.id, most_bytes=1, ticket=ticket)
-        self.assertIn("something else", self.refused(write, self.one))
+        self.assertIn("not valid for this request", self.refused(write, self.one))
 
     def test_ended(self) -> None:
         """It serves for one period at least, and two at most."""
         self.grid.advance(0.9 * PERIOD)
         self.ask(read(self.one, self.one.ticket), self.one)
         self.grid.advance(1.2 * PERIOD)
-        self.assertIn("has ended", self.refused(read(self.one, self.one.ticket), self.one))
+        self.assertIn("has expired", self.refused(read(self.one, self.one.ticket), self.one))
 
 
 class FirstGrant(TicketsCase):
@@ -228,7 +230,7 @@ class GoingOn(TicketsCase):
         self.grid.advance(PERIOD)
         fresh = self.manifest("/large").chunks[0]
         self.ask(read(chunk, fresh.ticket), chunk)
-        self.assertIn("has ended", self.refused(read(chunk, chunk.ticket), chunk))
+        self.assertIn("has expired", self.refused(read(chunk, chunk.ticket), chunk))
         self.grid.advance(6 * PERIOD)
         fresh = self.manifest("/large").chunks[0]
         with self.assertRaises(Unavailable):

@@ -265,7 +265,7 @@ class CommandTests(SynchronousTestCase):
         authority.note_revoked("alice", newest)
         result = self.run_ca("renew", "--all")
         self.assertEqual(result.exit_code, 0)
-        self.assertIn("alice.pem: was revoked, and is not renewed", result.output)
+        self.assertIn("alice.pem: not renewed because it was revoked", result.output)
         self.assertEqual(self.listed()[0]["state"], "revoked")
         self.run_ca("renew", str(self.home / "certificates" / "alice.pem"))
         self.assertEqual(self.listed()[0]["state"], "valid")

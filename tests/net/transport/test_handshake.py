@@ -303,7 +303,7 @@ class ResumedTests(Case):
         with capturedLogs() as events:
             resumed, lost = self.once()
         self.assertEqual((resumed, len(self.built)), (True, 1))
-        self.assertIn("its certificate has expired", reasons(events)[0])
+        self.assertIn("certificate has expired", reasons(events)[0])
         self.assertFalse(lost.check(ConnectionDone))
         self.assertFalse(self.once()[0])
 
@@ -313,7 +313,7 @@ class ResumedTests(Case):
         self.years_later.add("alice")
         side, *_ = self.call(self.alice)
         refused = self.failureResultOf(side.up, NotPermitted)
-        self.assertIn("its certificate has expired", str(refused.value))
+        self.assertIn("certificate has expired", str(refused.value))
 
 
 class Eager(Application):
@@ -342,21 +342,21 @@ class RefusedClientTests(Case):
         client = self.successResultOf(side.up)
         assert isinstance(client, Application) and client.lost is not None
         self.assertTrue(client.lost.check(NotPermitted))
-        self.assertIn("refused our certificate", str(client.lost.value))
+        self.assertIn("rejected our certificate", str(client.lost.value))
 
     def test_nameless(self) -> None:
-        """A certificate of our authority that names no role."""
-        self.assert_refused(self.foreigner(nameless()), "names no role")
+        """A certificate of our authority that does not name a role."""
+        self.assert_refused(self.foreigner(nameless()), "does not name a role")
 
     def test_no_certificate(self) -> None:
         """A TLS client that shows no certificate."""
-        self.assert_refused(self.foreigner(SSL.Context(SSL.TLS_METHOD)), "showed no certificate")
+        self.assert_refused(self.foreigner(SSL.Context(SSL.TLS_METHOD)), "presented no certificate")
 
     def test_tls_1_2(self) -> None:
         """A client that speaks TLS 1.2 at most."""
         context = SSL.Context(SSL.TLS_METHOD)
         context.set_max_proto_version(SSL.TLS1_2_VERSION)
-        self.assert_refused(self.foreigner(context), "TLS 1.3 with it failed")
+        self.assert_refused(self.foreigner(context), "the TLS 1.3 connection failed")
 
     def test_not_admitted(self) -> None:
         """A peer that the application itself refuses, with the application's reason."""
@@ -467,7 +467,7 @@ class RefusedServerTests(Case):
         """A user's certificate does not serve."""
         self.server = self.serve("alice")
         side, *_ = self.call("head-1")
-        self.assertIn("may not serve", self.failure(side, NotPermitted))
+        self.assertIn("may not act as a server", self.failure(side, NotPermitted))
 
     def test_not_tls(self) -> None:
         """Something that speaks another protocol."""
@@ -475,7 +475,7 @@ class RefusedServerTests(Case):
         near, far = join(side.buildProtocol(None), Protocol())
         far.write(b"220 mail.example ESMTP\r\n")
         pump(near, far)
-        self.assertIn("TLS 1.3 with it failed", self.failure(side, Unavailable))
+        self.assertIn("the TLS 1.3 connection failed", self.failure(side, Unavailable))
 
     def test_closed(self) -> None:
         """A server that closes the connection at once."""
