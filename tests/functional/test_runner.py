@@ -117,7 +117,7 @@ class ReactorThreadTests(SynchronousTestCase):
             waiting.start()
             threading.Thread(target=ask, args=[0.3]).start()
         """)
-        self.assertEqual(printed, "done\n" * 2 + "this process is ending\n" * 2)
+        self.assertEqual(printed, "done\n" * 2 + "the process is exiting\n" * 2)
 
     def test_forked(self) -> None:
         """What was made before a process was forked says so in it, instead of waiting; what is made

@@ -181,7 +181,7 @@ class LocalTargetTests(FolderCase):
         with mock.patch.object(os, "fchmod", side_effect=refused):
             like = TargetOptions(mode=0o600, is_exact=True)
             with self.assertRaises(NotPermitted):
-                LocalTarget(self.file, overwrite=False, token="12345678", like=like)
+                LocalTarget(self.file, overwrite=False, token="12345678", options=like)
         self.assertEqual(len([*Path("/proc/self/fd").iterdir()]), opened)
         self.assertEqual(self.names(), [])
 
@@ -228,8 +228,8 @@ class LocalTargetTests(FolderCase):
         self.file.symlink_to("real")
         twin = TargetOptions(is_exact=True)
         with self.assertRaises(AlreadyExists):
-            LocalTarget(self.file, overwrite=False, token="12345678", like=twin)
-        target = LocalTarget(self.file, overwrite=True, token="12345678", like=twin)
+            LocalTarget(self.file, overwrite=False, token="12345678", options=twin)
+        target = LocalTarget(self.file, overwrite=True, token="12345678", options=twin)
         target.write([b"new"], 0)
         target.publish()
         self.assertEqual((real.read_bytes(), self.file.read_bytes()), (b"old", b"new"))

@@ -139,7 +139,7 @@ class Together(GridCase):
         session = self.client.access.session
         self.put("/second", b"2")  # so that placements are known
         self.run_(session.change(CloseSession(), Done))
-        for lane in self.client.access.small_writes._lanes.values():
+        for lane in self.client.context.write_batcher._lanes.values():
             lane._placements.clear()  # as after a failure
         writing = self.begin_many(3)
         self.grid.advance(5)

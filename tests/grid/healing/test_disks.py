@@ -292,7 +292,7 @@ class LastGoodReplica(DiskCase):
         for _ in range(2):
             with self.assertRaises(Unavailable) as raised:
                 self.run_(hasty.read_bytes("/f"))
-            self.assertIn("chunk-1: it has lost a disk", str(raised.exception))
+            self.assertIn("chunk-1: the server has lost a disk", str(raised.exception))
         self.run_(hasty.close())
         self.mount(self.folder)
         self.assertEqual(self.read("/f"), self.data)
@@ -347,7 +347,7 @@ class Single(DiskCase):
         for number in range(6):
             self.put(f"/more{number}", content(CHUNK, 100 + number))
         self.grid.advance(3)
-        self.assertIn("mount the file system writable", self.shown().reason)
+        self.assertIn("remount the file system read-write", self.shown().reason)
         self.assertEqual(self.shown().state, "live")
         self.all_readable()
         self.victim.disk.heal()
@@ -363,7 +363,7 @@ class Single(DiskCase):
         self.grid.wait(head.start())
         self.grid.advance(5)
         self.assertEqual(self.shown().state, "live")
-        self.assertIn("mount the file system writable", self.shown().reason)
+        self.assertIn("remount the file system read-write", self.shown().reason)
         dead = next(one for one in self.grid.chunk_servers if one is not self.victim)
         dead.kill()
         self.grid.advance(8)
@@ -407,7 +407,7 @@ class Single(DiskCase):
         """A server whose disk can only be read serves what it has, under its old leader and under a
         new one, and goes on as usual once the disk can be written."""
         self.victim.disk.read_only = True
-        self.check_start("mount the file system writable")
+        self.check_start("remount the file system read-write")
         self.victim.disk.heal()
         self.is_well_again()
 

@@ -101,7 +101,9 @@ class Explain(GridCase):
             servers = [replica["server"] for replica in chunk["replicas"]]
             self.assertEqual(sorted(servers), sorted(self.holders("/f", index)))
             self.assertEqual(chunk["survives"], {"servers": 2, "racks": 1})
-            self.assertIn("2 racks have live servers, for 3 replicas", " ".join(chunk["why"]))
+            self.assertIn(
+                "3 replicas, but the number of racks with live servers is 2", " ".join(chunk["why"])
+            )
             self.assertEqual({one["state"] for one in chunk["replicas"]}, {"good"})
 
     def test_lost_server(self) -> None:
@@ -113,8 +115,8 @@ class Explain(GridCase):
         (chunk,) = self.explain("/f")["chunks"]
         self.assertEqual(chunk["survives"]["servers"], 1)
         why = " ".join(chunk["why"])
-        self.assertIn(f"the replica on {holder} cannot be had now", why)
-        self.assertIn("1 more of 3 replicas are to be made", why)
+        self.assertIn(f"the replica on {holder} is unavailable", why)
+        self.assertIn("repair will create 1 of the 3 replicas", why)
 
     def test_survival_is_true(self) -> None:
         """A chunk that survives two servers is read when two are gone, and not when three are."""
