@@ -1,16 +1,16 @@
 """The fence: the highest (lineage, epoch) from which this chunk server accepted an order (R13).
 
-The file, big-endian:
+The file has this big-endian layout:
 
 ======  =====  ================================
-offset  bytes  what
+offset  bytes  content
 ======  =====  ================================
 0       8      ``FGfence`` and a line feed
 8       2      format version
 10      6      zero
 16      8      lineage
 24      8      epoch
-32      16     BLAKE3 over the bytes before it
+32      16     BLAKE3 of the preceding bytes
 ======  =====  ================================
 """
 

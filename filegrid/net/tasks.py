@@ -138,7 +138,7 @@ class Tasks:
     :param ends: called with a task's exception. If it returns True, the failure is not logged here.
     """
 
-    def __init__(self, what: str, ends: Ends = lambda _: False) -> None:
+    def __init__(self, what: str, ends: FatalCheck = lambda _: False) -> None:
         self._what = what
         self._ends = ends
         self._running: dict[Deferred[None], None] = {}  # ordered, for determinism

@@ -1,22 +1,22 @@
-"""One end of one connection: bytes in, events out; and what to send, as bytes.
+"""The wire protocol as a state machine without I/O: bytes in, events and bytes out.
 
-A connection says HELLO in both directions, then carries calls, replies and cancellations, and on
-the data plane the raw bytes of transfers. It knows the rules and the limits, and nothing of
-sockets, clocks or services: :mod:`filegrid.net.rpc.link` drives it.
+Both ends send HELLO. The connection then carries calls, replies and cancellations and, on the
+data plane, raw transfer data. This module enforces the rules and limits but has no sockets,
+clocks or services; :mod:`filegrid.net.rpc.link` drives it.
 
 =============== ======================= =============================================
-state           frame                   what it means
+state           frame                   result
 =============== ======================= =============================================
-AWAITING_HELLO  hello                   judged; then OPEN, and :class:`HelloReceived`
+AWAITING_HELLO  hello                   validated; then OPEN, and :class:`HelloReceived`
 AWAITING_HELLO  fault                   CLOSED, and :class:`PeerGaveUp`
-OPEN            call                    :class:`CallReceived`, or answered "busy"
+OPEN            call                    :class:`CallReceived`, or a ``Busy`` reply
 OPEN            reply                   :class:`ReplyReceived`
 OPEN            cancel                  :class:`CancelReceived`
 OPEN            data (data plane only)  :class:`DataReceived` for each piece
 OPEN            fault                   CLOSED, and :class:`PeerGaveUp`
 =============== ======================= =============================================
 
-Every other pair is a :class:`~filegrid.errors.MalformedFrame`.
+Any other combination raises :class:`~filegrid.errors.MalformedFrame`.
 """
 
 from __future__ import annotations

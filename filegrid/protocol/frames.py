@@ -1,15 +1,15 @@
-"""Frames: bytes in, messages and body pieces out.
+"""Encode frames, and decode a byte stream into headers and body pieces.
 
 ====== ======= =====================================================================
-offset bytes   what
+offset bytes   content
 ====== ======= =====================================================================
 0      4       length L of the header, big-endian
 4      L       the header: a protobuf :class:`Frame`
-4 + L  B       raw bytes, where the header's ``body_bytes`` is B (data plane only)
+4 + L  B       the body; B is the header's ``body_bytes`` (data plane only)
 ====== ======= =====================================================================
 
-The decoder owns at most one incomplete header; body bytes pass through as views of what came from
-the transport, never copied and never collected.
+The decoder buffers at most one incomplete header. Body bytes pass through as views of the
+transport's data, and are never copied or accumulated.
 """
 
 from __future__ import annotations
@@ -151,7 +151,7 @@ class FrameDecoder:
 
     def _parse(self, header: memoryview) -> Frame:
         try:
-            frame = Frame.FromString(header)  # type: ignore[arg-type]  # it takes views, too
+            frame = Frame.FromString(header)  # type: ignore[arg-type]  # accepts views too
         except DecodeError as error:
             raise MalformedFrame("a frame header is not a valid protobuf message") from error
         if frame.WhichOneof("kind") is None:

@@ -1,15 +1,15 @@
-"""The file that a backup of the metadata is: a header page, then the heads' SQLite database.
+"""The format of a metadata backup: a header page followed by the heads' SQLite database.
 
 ====================  ==================  ====================================================
-offset                bytes               what
+offset                bytes               content
 ====================  ==================  ====================================================
-0                     4096                a page (:mod:`filegrid.storage.header`) of ``FGbackup``,
-with
+0                     4096                a header page (:mod:`filegrid.storage.header`) with
+                                          the magic ``FGbackup``, containing
                                           ``filegrid.wire.BackupHeader``
-4096                  to the end          the database, whose BLAKE3 the header has
+4096                  to the end          the database, whose BLAKE3 digest is in the header
 ====================  ==================  ====================================================
 
-The database has a version of its own (:mod:`filegrid.head.state.schema`).
+The database has its own version (:mod:`filegrid.head.state.schema`).
 """
 
 from __future__ import annotations

@@ -1,12 +1,12 @@
 """A node's durable ballot: the highest epoch that it took part in, and its vote in that epoch.
 
 ====== ====== ==============================================================
-offset length what
+offset length content
 ====== ====== ==============================================================
 0      6      b"FGBALL"
 6      2      version, 1, big-endian
 8      L      a protobuf :class:`Ballot`
-8 + L  16     checksum: BLAKE3 of all before it, cut to 16 bytes
+8 + L  16     checksum: BLAKE3 of all preceding bytes, truncated to 16 bytes
 ====== ====== ==============================================================
 """
 

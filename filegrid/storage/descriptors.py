@@ -4,7 +4,9 @@ Files and connections share one limit. The kernel always assigns the lowest free
 connection's own descriptor shows how many are in use. The high numbers are reserved:
 
 ==================  ====================================================
-TABLE
+the lower half      any connection
+the third quarter   connections from the grid's own nodes
+the last quarter    files and outgoing connections
 ==================  ====================================================
 
 Otherwise, idle clients could keep a head from writing its vote, or a chunk server from opening its

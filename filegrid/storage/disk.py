@@ -215,7 +215,7 @@ class RealDisk:
 
     def exists(self, path: str) -> bool:
         try:
-            os.stat(path)  # noqa: PTH116  # asked for every chunk: pathlib takes five times as long
+            os.stat(path)  # noqa: PTH116  # called per chunk; pathlib is five times slower
         except (FileNotFoundError, NotADirectoryError):
             return False
         return True

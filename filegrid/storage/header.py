@@ -1,19 +1,19 @@
 """The header page that begins many of FileGrid's files: a magic number, a version and a body.
 
 ================  ================  ==========================================================
-offset            bytes             what
+offset            bytes             content
 ================  ================  ==========================================================
-0                 8                 which kind of file it is
-8                 2                 version of its format, big-endian
+0                 8                 magic: the kind of file
+8                 2                 format version, big-endian
 10                2                 zero
 12                4                 length of the body, big-endian
 16                16                checksum: BLAKE3 over the page without these 16 bytes
 32                length of body    the body
-32 + that         to the page's end zeros
+after the body    rest of the page  zeros
 ================  ================  ==========================================================
 
-Every version of a format keeps the first 32 bytes and the checksum, so that a newer version and
-damage are told apart (R24).
+Every version of a format keeps the first 32 bytes and the checksum, so that a newer version can
+be distinguished from damage (R24).
 """
 
 from __future__ import annotations

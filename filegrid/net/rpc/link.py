@@ -450,10 +450,10 @@ class Link(TwistedProtocol):
         self.transport.writeSequence(pieces)
         if self.gate.closed and self.transport.unsent_bytes > MAX_UNREAD_BYTES:
             # Abort in the next reactor iteration, because one of our coroutines may be the sender.
-            greedy = Busy(
+            overflow = Busy(
                 f"the peer has left {self.transport.unsent_bytes} bytes unread", str(self.peer)
             )
-            self.clock.callLater(0, self.abort, greedy)
+            self.clock.callLater(0, self.abort, overflow)
 
     def _end(self, error: GridError) -> None:
         """Fail everything that is waiting on this link. Only the first call has any effect."""

@@ -21,7 +21,7 @@ from OpenSSL import SSL
 from filegrid.net.transport.records import SLAB_BYTES, Records, Slabs
 from filegrid.runtime import Bytes
 
-_ffi, _lib = SSL._ffi, SSL._lib  # type: ignore[attr-defined]  # what pyOpenSSL itself calls
+_ffi, _lib = SSL._ffi, SSL._lib  # type: ignore[attr-defined]  # pyOpenSSL's own bindings
 
 _read = ctypes.PYFUNCTYPE(ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p, ctypes.c_int)(
     int(_ffi.cast("uintptr_t", _ffi.addressof(_openssl.lib, "SSL_read")))

@@ -127,7 +127,7 @@ class Descriptor:
     def logPrefix(self) -> str:
         return str(self._protocol.logPrefix())
 
-    def doRead(self) -> Exception | None:  # type: ignore[override]  # what reactors are given
+    def doRead(self) -> Exception | None:  # type: ignore[override]  # as reactors expect
         try:
             count = self._socket.recv_into(self._raw)
         except (BlockingIOError, InterruptedError):

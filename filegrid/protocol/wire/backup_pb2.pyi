@@ -18,7 +18,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class BackupHeader(_message.Message):
-    """Copies of the metadata; filegrid/storage/backup_file.py draws the file."""
+    """Metadata backups. filegrid/storage/backup_file.py describes the file format."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -37,15 +37,15 @@ class BackupHeader(_message.Message):
     lineage: _builtins.int
     founding: _builtins.bytes
     index: _builtins.int
-    """of the last entry in it"""
+    """the index of the last log entry in the backup"""
     epoch: _builtins.int
-    """and that entry's epoch"""
+    """the epoch of that entry"""
     made_ms: _builtins.int
-    """wall clock of the head that made it, for people"""
+    """the wall clock of the head that made it; informational"""
     length: _builtins.int
-    """of the database that follows"""
+    """the size of the database that follows"""
     digest: _builtins.bytes
-    """BLAKE3 of it"""
+    """the BLAKE3 digest of the database"""
     files: _builtins.int
     bytes: _builtins.int
     chunks: _builtins.int
@@ -74,7 +74,7 @@ Global___BackupHeader: _TypeAlias = BackupHeader  # noqa: Y015
 
 @_typing.final
 class BeginBackup(_message.Message):
-    """To the leader, from an operator: make a copy, read it piece by piece, drop it."""
+    """Operator requests to the leader: create a backup, read it in pieces, and discard it."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -118,7 +118,7 @@ class ReadBackup(_message.Message):
     backup: _builtins.int
     offset: _builtins.int
     length: _builtins.int
-    """of the piece"""
+    """the number of bytes to read"""
     def __init__(
         self,
         *,
@@ -142,7 +142,7 @@ class BackupPiece(_message.Message):
     LENGTH_FIELD_NUMBER: _builtins.int
     data: _builtins.bytes
     length: _builtins.int
-    """of the whole file; 0 while it is being made"""
+    """the size of the whole file; 0 while it is being created"""
     def __init__(
         self,
         *,
@@ -178,8 +178,8 @@ Global___EndBackup: _TypeAlias = EndBackup  # noqa: Y015
 
 @_typing.final
 class DiscardUnknown(_message.Message):
-    """To the leader, from an operator; then an entry of the log. Chunks of before a restore that no
-    file names may go.
+    """Operator request and log command: allow garbage collection of chunks that predate a restore and
+    that no file references.
     """
 
     DESCRIPTOR: _descriptor.Descriptor

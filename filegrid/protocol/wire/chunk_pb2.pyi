@@ -22,10 +22,10 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Order(_message.Message):
-    """What chunk servers say and are asked.
+    """Requests to and from chunk servers.
 
-    An order of the leading head. A chunk server stores the highest (lineage, epoch) before it obeys,
-    and refuses a lower one and one meant for another run of itself.
+    The fencing token of an order from the leader. A chunk server stores the highest (lineage, epoch)
+    before it acts, and rejects lower ones and orders for another run of the server.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -62,11 +62,11 @@ class Join(_message.Message):
     LOAD_FIELD_NUMBER: _builtins.int
     rack: _builtins.str
     address: _builtins.str
-    """where it serves the data plane"""
+    """the server's data plane address"""
     incarnation: _builtins.bytes
-    """made with its data folder"""
+    """generated with the server's data folder"""
     run: _builtins.int
-    """made at every start"""
+    """generated at every start"""
     @_builtins.property
     def load(self) -> Global___Load: ...
     def __init__(
@@ -95,7 +95,7 @@ class Joined(_message.Message):
     epoch: _builtins.int
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """addresses of heads that were added since the grid was configured"""
+        """addresses of heads added since the grid was configured"""
 
     def __init__(
         self,
@@ -113,7 +113,7 @@ Global___Joined: _TypeAlias = Joined  # noqa: Y015
 
 @_typing.final
 class Leave(_message.Message):
-    """It is being stopped in good order, and may be back soon."""
+    """The server is shutting down cleanly, and may return soon."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -134,7 +134,7 @@ Global___Leave: _TypeAlias = Leave  # noqa: Y015
 
 @_typing.final
 class Changes(_message.Message):
-    """Replicas that came and went since the last such message, in order."""
+    """The replicas added and removed since the previous Changes. These messages are ordered."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -145,14 +145,14 @@ class Changes(_message.Message):
     LOST_DISKS_FIELD_NUMBER: _builtins.int
     run: _builtins.int
     lost_disks: _builtins.int
-    """so many are lost from here on, with chunks that may come back"""
+    """the number of lost disks, whose chunks may return"""
     @_builtins.property
     def added(self) -> _containers.RepeatedCompositeFieldContainer[_values_pb2.ChunkRef]: ...
     @_builtins.property
     def removed(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
     def damaged(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """quarantined; no longer served"""
+        """quarantined and no longer served"""
 
     def __init__(
         self,
@@ -182,18 +182,16 @@ class Heartbeat(_message.Message):
     REVOKED_FIELD_NUMBER: _builtins.int
     TICKETS_FIELD_NUMBER: _builtins.int
     revoked: _builtins.int
-    """tells lists of revoked certificates apart; see RevokedList"""
+    """identifies the current revocation list; see RevokedList"""
     @_builtins.property
     def order(self) -> Global___Order: ...
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """as in Joined"""
+        """see Joined"""
 
     @_builtins.property
     def tickets(self) -> _values_pb2.TicketKeys:
-        """With secrets in it clients need tickets, without they need none; where it is missing, nothing
-        changes.
-        """
+        """Clients need tickets if and only if this contains secrets. If it is unset, nothing changes."""
 
     def __init__(
         self,
@@ -242,14 +240,14 @@ class Load(_message.Message):
     transfers: _builtins.int
     writable: _builtins.bool
     trouble: _builtins.str
-    """why not writable"""
+    """why the server is not writable"""
     held_bytes: _builtins.int
-    """in all its chunks"""
+    """the total size of its chunks"""
     writers: _builtins.int
-    """chunks that are being written and not sealed yet"""
+    """chunks that are being written and are not yet sealed"""
     certificate_expires_ms: _builtins.int
     checks_tickets: _builtins.bool
-    """where it is told to"""
+    """the server enforces tickets once it has keys"""
     @_builtins.property
     def scrubbed(self) -> _head_pb2.Scrubbed: ...
     @_builtins.property
@@ -286,7 +284,7 @@ Global___Load: _TypeAlias = Load  # noqa: Y015
 
 @_typing.final
 class JoinedHead(_message.Message):
-    """A head that has taken the server in."""
+    """A head that has accepted the server's Join."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -294,7 +292,7 @@ class JoinedHead(_message.Message):
     BOOT_COUNT_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     boot_count: _builtins.int
-    """as it runs now: after a restart the server has to join it again"""
+    """the head's current boot count; the server must rejoin after a restart"""
     def __init__(
         self,
         *,
@@ -311,8 +309,8 @@ Global___JoinedHead: _TypeAlias = JoinedHead  # noqa: Y015
 
 @_typing.final
 class Inventory(_message.Message):
-    """A page of all that the server holds, in the order of the ids. It is taken in one serial step with
-    the sending of Changes, so that on one link the two together are always the truth.
+    """Requests a page of the server's chunks in id order. Pages are serialized with Changes, so the two
+    together are always consistent on one link.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -324,7 +322,7 @@ class Inventory(_message.Message):
     after: _builtins.bytes
     limit: _builtins.int
     listed: _builtins.bool
-    """all of it came over this link before: Changes that wait are enough"""
+    """The head already has the full inventory from this link; pending Changes suffice."""
     @_builtins.property
     def order(self) -> Global___Order: ...
     def __init__(
@@ -353,9 +351,9 @@ class InventoryPage(_message.Message):
     LISTED_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     lost_disks: _builtins.int
-    """as in Changes"""
+    """see Changes"""
     listed: _builtins.bool
-    """nothing else is to be told: all Changes came before this"""
+    """no chunks are listed, because all Changes were sent before this"""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[_values_pb2.ChunkRef]: ...
     def __init__(
@@ -405,7 +403,7 @@ class ChunkCopy(_message.Message):
     SOURCES_FIELD_NUMBER: _builtins.int
     CRITICAL_FIELD_NUMBER: _builtins.int
     critical: _builtins.bool
-    """the chunk is on its last replica"""
+    """the chunk has only one replica left"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef: ...
     @_builtins.property
@@ -465,7 +463,7 @@ class Copied(_message.Message):
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___CopyFailure]: ...
     @_builtins.property
     def source_failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___HopFailure]:
-        """of servers that could not be read from"""
+        """source servers that could not be read"""
 
     def __init__(
         self,
@@ -507,13 +505,15 @@ Global___CopyFailure: _TypeAlias = CopyFailure  # noqa: Y015
 
 @_typing.final
 class Assemble(_message.Message):
-    """Make one chunk of parts that lie anywhere, and store it as a client would. Answered by Written."""
+    """Merges extents from any servers into one chunk, and writes it as a client would. The response is
+    Written.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     @_typing.final
     class Piece(_message.Message):
-        """What is read of a stored chunk."""
+        """A range to read from a stored chunk."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -549,7 +549,7 @@ class Assemble(_message.Message):
     def order(self) -> Global___Order: ...
     @_builtins.property
     def first(self) -> Global___Hop:
-        """where it goes first; the rest of the pipeline is in `write`"""
+        """the first server; the rest of the pipeline is in `write`"""
 
     @_builtins.property
     def write(self) -> Global___WriteChunk: ...
@@ -573,7 +573,7 @@ Global___Assemble: _TypeAlias = Assemble  # noqa: Y015
 
 @_typing.final
 class ReachServers(_message.Message):
-    """Which of these servers cannot be reached?"""
+    """Asks a chunk server to check that it can connect to these servers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -600,7 +600,7 @@ class Reached(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___HopFailure]:
-        """of those that cannot be, and why"""
+        """the unreachable servers, with their errors"""
 
     def __init__(
         self,
@@ -641,7 +641,7 @@ Global___DiscardChunks: _TypeAlias = DiscardChunks  # noqa: Y015
 
 @_typing.final
 class ChunkOrigin(_message.Message):
-    """What a chunk on disk says of itself, so that a namespace can be rebuilt from the disks."""
+    """Metadata stored with each chunk, so that the namespace can be rebuilt from the disks."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -662,45 +662,45 @@ class ChunkOrigin(_message.Message):
     BEFORE_FIELD_NUMBER: _builtins.int
     content_id: _builtins.bytes
     path: _builtins.str
-    """at the time of writing"""
+    """the path at the time of writing"""
     index: _builtins.int
-    """its place in the file"""
+    """the chunk's position in the file"""
     chunk_bytes: _builtins.int
-    """Headers that an earlier release wrote end here.
-    of all chunks of the file but the last
+    """Headers written by an earlier release end here.
+    the size of every chunk of the file except the last
     """
     chunk_count: _builtins.int
-    """of the whole file; 0 where its writer did not know yet"""
+    """the file's chunk count; 0 if the writer did not know it yet"""
     replication: _builtins.int
     base_content_id: _builtins.bytes
-    """an append: what it continues, as an earlier release said it"""
+    """append: the base content, as an earlier release recorded it"""
     inherited_chunks: _builtins.int
-    """an append: so many chunks are those of versions before it"""
+    """append: the number of chunks inherited from earlier versions"""
     written_ms: _builtins.int
-    """wall clock of the writer, or when the file was published"""
+    """the writer's wall clock, or the time of publication"""
     inherited_chunk_id: _builtins.bytes
-    """the last of them: it is there as long as this version is"""
+    """the last inherited chunk, which exists as long as this version"""
     start: _builtins.int
-    """A part of the file's chunk `index`:
-    its place in that chunk
+    """For an extent of the file's chunk `index`:
+    the extent's offset in that chunk
     """
     @_builtins.property
     def attributes(self) -> _values_pb2.Attributes:
-        """of the file, as its writer gave them; in its first chunk"""
+        """the file's attributes as written; only in its first chunk"""
 
     @_builtins.property
     def kept(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """Where some of those before it were changed later than the last of them: the ids of all chunks
-        that are kept, each at its place; empty where the version has a new one.
+        """The ids of all inherited chunks by position, with an empty id where this version has a new
+        chunk. It is set if any of them was changed more recently than the last one.
         """
 
     @_builtins.property
     def whole(self) -> _values_pb2.ChunkRef:
-        """length and digest of that chunk"""
+        """the length and digest of that chunk"""
 
     @_builtins.property
     def before(self) -> _containers.RepeatedCompositeFieldContainer[Global___OriginPart]:
-        """the parts before this one; without `whole`, those that it replaced"""
+        """The preceding extents or, without `whole`, the extents that this chunk replaced."""
 
     def __init__(
         self,
@@ -753,7 +753,7 @@ Global___OriginPart: _TypeAlias = OriginPart  # noqa: Y015
 
 @_typing.final
 class WriteChunk(_message.Message):
-    """After it come Data frames; the last carries the digest."""
+    """Writes a chunk. Data frames follow, and the last one carries the digest."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -764,9 +764,9 @@ class WriteChunk(_message.Message):
     TICKET_FIELD_NUMBER: _builtins.int
     chunk_id: _builtins.bytes
     most_bytes: _builtins.int
-    """the chunk is no longer than this"""
+    """the maximum size of the chunk"""
     ticket: _builtins.bytes
-    """of a client: for its session"""
+    """a client's write ticket for its session"""
     @_builtins.property
     def origin(self) -> Global___ChunkOrigin: ...
     @_builtins.property
@@ -802,7 +802,7 @@ class Written(_message.Message):
     digest: _builtins.bytes
     @_builtins.property
     def stored(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """servers on whose disks it is durable"""
+        """the servers on which the chunk is durable"""
 
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___HopFailure]: ...
@@ -831,7 +831,7 @@ class HopFailure(_message.Message):
     UNREACHED_FIELD_NUMBER: _builtins.int
     server: _builtins.str
     unreached: _builtins.bool
-    """the one before it made no connection: others may, or one that is not behind it"""
+    """the preceding server could not connect; another route may work"""
     @_builtins.property
     def fault(self) -> _values_pb2.Fault: ...
     def __init__(
@@ -851,9 +851,9 @@ Global___HopFailure: _TypeAlias = HopFailure  # noqa: Y015
 
 @_typing.final
 class StoreChunks(_message.Message):
-    """Several small chunks at once, to one server; the caller goes to the others itself. After it come
-    their bytes, one chunk after the other, the last frame marked. Answered once all that could be
-    stored are durable.
+    """Writes a batch of small chunks to one server; the caller writes the other replicas itself. The
+    concatenated data follows, with the last frame marked. The response is sent once every chunk that
+    could be stored is durable.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -861,7 +861,7 @@ class StoreChunks(_message.Message):
     CHUNKS_FIELD_NUMBER: _builtins.int
     TICKET_FIELD_NUMBER: _builtins.int
     ticket: _builtins.bytes
-    """as in WriteChunk"""
+    """see WriteChunk"""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___SmallChunk]: ...
     def __init__(
@@ -909,7 +909,7 @@ class Stored(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___CopyFailure]:
-        """of those that were not stored"""
+        """the chunks that were not stored"""
 
     def __init__(
         self,
@@ -926,8 +926,8 @@ Global___Stored: _TypeAlias = Stored  # noqa: Y015
 
 @_typing.final
 class FetchChunks(_message.Message):
-    """Whole small chunks. Answered by Data frames with the bytes of all that are not left out, one chunk
-    after the other, then Fetched.
+    """Reads whole small chunks. The response is Data frames with the concatenated data of all chunks
+    that did not fail, followed by Fetched.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -938,7 +938,7 @@ class FetchChunks(_message.Message):
     def chunk_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
     def tickets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """of a client: for each of them"""
+        """a client's read ticket for each chunk"""
 
     def __init__(
         self,
@@ -961,7 +961,7 @@ class Fetched(_message.Message):
     FAILURES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def failures(self) -> _containers.RepeatedCompositeFieldContainer[Global___CopyFailure]:
-        """of those left out"""
+        """the chunks that were omitted"""
 
     def __init__(
         self,
@@ -978,7 +978,9 @@ Global___Fetched: _TypeAlias = Fetched  # noqa: Y015
 
 @_typing.final
 class ReadChunk(_message.Message):
-    """Answered by one Data frame with the block digests, then the blocks that cover the range, then Done."""
+    """Reads a range of a chunk. The response is one Data frame with the block digests, the blocks that
+    cover the range, and then Done.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -993,12 +995,14 @@ class ReadChunk(_message.Message):
     """a multiple of 64 KiB"""
     length: _builtins.int
     without_digests: _builtins.bool
-    """the caller has them already"""
+    """the caller already has the digests"""
     ticket: _builtins.bytes
-    """of a client: for this chunk"""
+    """a client's read ticket for this chunk"""
     @_builtins.property
     def others(self) -> _containers.RepeatedCompositeFieldContainer[Global___Range]:
-        """More of the same chunk, which follows in this order; with `without_digests`, and 256 KiB in all."""
+        """Further ranges of the chunk, sent in this order. Requires `without_digests` and at most 256 KiB
+        in total.
+        """
 
     def __init__(
         self,
@@ -1043,7 +1047,7 @@ Global___Range: _TypeAlias = Range  # noqa: Y015
 
 @_typing.final
 class LendChunk(_message.Message):
-    """From a reader on the same machine: let it read the chunk's file by itself."""
+    """Requests a chunk's file descriptor, for a reader on the same machine."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1051,7 +1055,7 @@ class LendChunk(_message.Message):
     TICKET_FIELD_NUMBER: _builtins.int
     chunk_id: _builtins.bytes
     ticket: _builtins.bytes
-    """as in ReadChunk"""
+    """see ReadChunk"""
     def __init__(
         self,
         *,
@@ -1068,7 +1072,7 @@ Global___LendChunk: _TypeAlias = LendChunk  # noqa: Y015
 
 @_typing.final
 class Lent(_message.Message):
-    """Whoever shows the token there, once and soon, gets the file, open for reading."""
+    """Presenting the token at the socket, once and promptly, yields a read-only file descriptor."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1080,9 +1084,9 @@ class Lent(_message.Message):
     """the name of a Unix socket in the abstract namespace"""
     token: _builtins.bytes
     offset: _builtins.int
-    """of the chunk's first byte in the file"""
+    """the file offset of the chunk's data"""
     digests_offset: _builtins.int
-    """of its block digests"""
+    """the file offset of its block digests"""
     def __init__(
         self,
         *,
@@ -1107,12 +1111,12 @@ class InspectChunks(_message.Message):
     VERIFY_FIELD_NUMBER: _builtins.int
     TICKETS_FIELD_NUMBER: _builtins.int
     verify: _builtins.bool
-    """read all of them and compare the digests"""
+    """read the chunks and verify their digests"""
     @_builtins.property
     def chunk_ids(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]: ...
     @_builtins.property
     def tickets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """as in FetchChunks"""
+        """see FetchChunks"""
 
     def __init__(
         self,
@@ -1131,7 +1135,7 @@ Global___InspectChunks: _TypeAlias = InspectChunks  # noqa: Y015
 
 @_typing.final
 class Inspection(_message.Message):
-    """In the order of the question."""
+    """The results, in the order of the requested chunks."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1164,9 +1168,9 @@ class Inspected(_message.Message):
     file: _builtins.str
     """relative to the node's data folder"""
     offset: _builtins.int
-    """of the chunk's first byte in it"""
+    """the file offset of the chunk's data"""
     verified_ms: _builtins.int
-    """when all of it was last read back and found good; 0: not since it came"""
+    """when the replica last passed verification; 0 if it never has"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef: ...
     def __init__(

@@ -18,8 +18,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class LogPosition(_message.Message):
-    """The election among heads, and that among health nodes. Who sends a message is known from the
-    link: the name from the certificate, the incarnation from the HELLO.
+    """The leader election among heads, and among health nodes. The link identifies the sender: the name
+    comes from the certificate and the incarnation from the HELLO.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -27,7 +27,7 @@ class LogPosition(_message.Message):
     EPOCH_FIELD_NUMBER: _builtins.int
     INDEX_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
-    """of the last entry; 0 where there is none"""
+    """the epoch of the last entry; 0 if the log is empty"""
     index: _builtins.int
     def __init__(
         self,
@@ -45,7 +45,7 @@ Global___LogPosition: _TypeAlias = LogPosition  # noqa: Y015
 
 @_typing.final
 class Ballot(_message.Message):
-    """What a member keeps on stable storage: the highest epoch it took part in, and its vote there."""
+    """A member's durable state: the highest epoch that it took part in, and its vote in that epoch."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -55,10 +55,10 @@ class Ballot(_message.Message):
     LEASE_SECONDS_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     candidate: _builtins.str
-    """empty: no vote in this epoch"""
+    """empty if the member has not voted in this epoch"""
     candidate_incarnation: _builtins.bytes
     lease_seconds: _builtins.float
-    """the longest for which it may have promised to vote for nobody"""
+    """the longest time for which it may have promised not to vote"""
     def __init__(
         self,
         *,
@@ -81,7 +81,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class Election(_message.Message):
-        """Who is above me, and who would vote for me in this epoch? Raises nobody's epoch."""
+        """Asks which members outrank the sender and would vote for it in this epoch. It raises no epoch."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -107,7 +107,9 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class Answer(_message.Message):
-        """I am above you, and able to stand: wait once. Whether I would vote for you all the same."""
+        """The sender outranks the candidate and can stand, so the candidate should wait once. `backs` is
+        whether the sender would vote for the candidate anyway.
+        """
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -129,7 +131,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class PreVote(_message.Message):
-        """I would vote for you."""
+        """The sender would vote for the candidate."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -186,7 +188,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class Coordinator(_message.Message):
-        """I lead this epoch. Also the first renewal of the lease."""
+        """Announces the sender as leader of this epoch. It is also the first lease renewal."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -242,7 +244,7 @@ class ElectionMessage(_message.Message):
         epoch: _builtins.int
         sequence: _builtins.int
         lease_seconds: _builtins.float
-        """as the grantor is set: it abstains for no longer"""
+        """the grantor's setting; it abstains for no longer than this"""
         def __init__(
             self,
             *,
@@ -258,7 +260,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class Stale(_message.Message):
-        """Your epoch has passed: mine is this."""
+        """Rejects a message from an old epoch, and reports the sender's current epoch."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -277,7 +279,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class Release(_message.Message):
-        """I lead this epoch no more: what you granted me ends now."""
+        """The sender has stepped down, which ends the leases granted to it in this epoch."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -286,7 +288,7 @@ class ElectionMessage(_message.Message):
         TARGET_INCARNATION_FIELD_NUMBER: _builtins.int
         epoch: _builtins.int
         target: _builtins.str
-        """who is to stand first; empty: anybody"""
+        """the member that should stand first; empty for any member"""
         target_incarnation: _builtins.bytes
         def __init__(
             self,
@@ -303,7 +305,7 @@ class ElectionMessage(_message.Message):
 
     @_typing.final
     class TransferLeadership(_message.Message):
-        """I have caught up and am preferred to you: hand over."""
+        """Asks the leader to hand over to the sender, which has caught up and has a higher priority."""
 
         DESCRIPTOR: _descriptor.Descriptor
 

@@ -46,8 +46,8 @@ class _RoleEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Role.ValueType],
     ROLE_INVITED: _Role.ValueType  # 80
 
 class Role(_Role, metaclass=_RoleEnumTypeWrapper):
-    """On the wire a frame is: 4 bytes, big-endian, the length of the Frame message; the message;
-    then, on the data plane only, `body_bytes` raw bytes.
+    """On the wire, a frame is the length of the Frame message (4 bytes, big-endian), the message and,
+    on the data plane only, `body_bytes` raw bytes.
     """
 
 ROLE_UNSPECIFIED: Role.ValueType  # 0
@@ -62,7 +62,9 @@ Global___Role: _TypeAlias = Role  # noqa: Y015
 
 @_typing.final
 class Hello(_message.Message):
-    """The first frame in each direction. A link is up at the side that dialled once the other's Hello has come."""
+    """The first frame in each direction. The dialling side considers the link up once it receives
+    Hello.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -82,30 +84,30 @@ class Hello(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     WANTS_HEADS_FIELD_NUMBER: _builtins.int
     protocol_version: _builtins.int
-    """the oldest that the sender speaks"""
+    """the oldest version that the sender supports"""
     grid_id: _builtins.str
     role: Global___Role.ValueType
     name: _builtins.str
     lineage: _builtins.int
     epoch: _builtins.int
-    """information: it raises nobody's fence"""
+    """informational; it never raises a fence"""
     incarnation: _builtins.bytes
     boot_count: _builtins.int
     release: _builtins.str
-    """of the sender; the first one says nothing"""
+    """the sender's release; empty from the first release"""
     log_level: _builtins.int
-    """the latest that the sender knows; see filegrid/levels.py"""
+    """the sender's highest feature level; see filegrid/levels.py"""
     newest_version: _builtins.int
-    """of the protocol that the sender speaks; 0: as protocol_version"""
+    """the newest supported protocol version; 0: protocol_version"""
     shows_life: _builtins.bool
-    """in every short while in which a call is under way on a data connection"""
+    """the sender sends fast keepalives during calls on a data connection"""
     address: _builtins.str
-    """of a head: where it listens"""
+    """a head's listening address"""
     wants_heads: _builtins.bool
-    """of a client: it understands CurrentHeads"""
+    """the client understands CurrentHeads"""
     @_builtins.property
     def on_disk(self) -> Global___OnDisk:
-        """of a head"""
+        """set by heads"""
 
     def __init__(
         self,
@@ -143,7 +145,7 @@ class CurrentHeads(_message.Message):
     ADDRESSES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def addresses(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """of the heads that were added since the grid was configured"""
+        """heads added since the grid was configured"""
 
     def __init__(
         self,
@@ -160,7 +162,7 @@ Global___CurrentHeads: _TypeAlias = CurrentHeads  # noqa: Y015
 
 @_typing.final
 class OnDisk(_message.Message):
-    """What a head's disk had when its process began: never less than what it said before."""
+    """A head's durable state when its process started. It must never fall below an earlier report."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -168,11 +170,11 @@ class OnDisk(_message.Message):
     LOG_INDEX_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
     run: _builtins.bytes
-    """of this process; random"""
+    """a random id of this process"""
     log_index: _builtins.int
-    """of the last entry in the log"""
+    """the index of the last log entry"""
     epoch: _builtins.int
-    """the highest that it took part in"""
+    """the highest epoch that the head took part in"""
     def __init__(
         self,
         *,
@@ -190,7 +192,7 @@ Global___OnDisk: _TypeAlias = OnDisk  # noqa: Y015
 
 @_typing.final
 class Call(_message.Message):
-    """Without a request it asks for a sign of life, and any answer is one."""
+    """A request. A call without a request is a keepalive ping, which any reply satisfies."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -277,15 +279,15 @@ class Call(_message.Message):
     REMOVE_SHARE_FIELD_NUMBER: _builtins.int
     LIST_SHARES_FIELD_NUMBER: _builtins.int
     id: _builtins.int
-    """0: nothing is to answer it"""
+    """0 for a one-way message"""
     timeout_ms: _builtins.int
-    """counted by the callee from receipt"""
+    """measured by the callee from receipt"""
     trace_id: _builtins.int
-    """of the request for which it is; see filegrid/trace.py"""
+    """the id of the originating request; see filegrid/trace.py"""
     acting_for: _builtins.str
-    """of a gateway: for whom it asks; see filegrid/auth/access_keys.py"""
+    """The access key on whose behalf a gateway calls; see filegrid/auth/access_keys.py."""
     wants_spent: _builtins.bool
-    """in the reply, however short it was"""
+    """include timings in the reply, even for a fast call"""
     @_builtins.property
     def once(self) -> _values_pb2.Once: ...
     @_builtins.property
@@ -386,7 +388,7 @@ class Call(_message.Message):
 
     @_builtins.property
     def heartbeat(self) -> _chunk_pb2.Heartbeat:
-        """to a chunk server, from the leading head"""
+        """to a chunk server, from the leader"""
 
     @_builtins.property
     def inventory(self) -> _chunk_pb2.Inventory: ...
@@ -620,7 +622,7 @@ class Reply(_message.Message):
     call_id: _builtins.int
     @_builtins.property
     def spent(self) -> _trace_pb2.Spent:
-        """where it took long, or was wanted"""
+        """timings, if the call was slow or they were requested"""
 
     @_builtins.property
     def fault(self) -> _values_pb2.Fault: ...
@@ -781,12 +783,12 @@ class Done(_message.Message):
     LOG_LEVEL_FIELD_NUMBER: _builtins.int
     INLINE_BYTES_FIELD_NUMBER: _builtins.int
     log_level: _builtins.int
-    """likewise"""
+    """only in reply to KeepSession; see SessionOpened"""
     inline_bytes: _builtins.int
-    """likewise"""
+    """only in reply to KeepSession; see SessionOpened"""
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """to KeepSession; as in SessionOpened"""
+        """only in reply to KeepSession; see SessionOpened"""
 
     def __init__(
         self,
@@ -824,7 +826,7 @@ Global___Cancel: _TypeAlias = Cancel  # noqa: Y015
 
 @_typing.final
 class Data(_message.Message):
-    """Raw bytes of the transfer that a call on the data plane opened."""
+    """Raw data of a transfer that a call on the data plane started."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -851,7 +853,7 @@ class Data(_message.Message):
     section: Global___Data.Section.ValueType
     last: _builtins.bool
     digest: _builtins.bytes
-    """with the last frame of a write: the chunk's digest as the sender computed it"""
+    """in the last frame of a write: the sender's digest of the chunk"""
     def __init__(
         self,
         *,
@@ -890,7 +892,7 @@ class Frame(_message.Message):
     def cancel(self) -> Global___Cancel: ...
     @_builtins.property
     def fault(self) -> _values_pb2.Fault:
-        """the connection is closed after it"""
+        """the sender then closes the connection"""
 
     @_builtins.property
     def data(self) -> Global___Data: ...

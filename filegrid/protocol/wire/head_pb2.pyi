@@ -30,7 +30,7 @@ class _ReplicaStateEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_ReplicaS
     REPLICA_STATE_UNSPECIFIED: _ReplicaState.ValueType  # 0
     REPLICA_STATE_GOOD: _ReplicaState.ValueType  # 1
     REPLICA_STATE_SUSPECT: _ReplicaState.ValueType  # 2
-    """on a server that is not live at the moment"""
+    """its server is currently not live"""
     REPLICA_STATE_CORRUPT: _ReplicaState.ValueType  # 3
     REPLICA_STATE_MISSING: _ReplicaState.ValueType  # 4
 
@@ -39,14 +39,14 @@ class ReplicaState(_ReplicaState, metaclass=_ReplicaStateEnumTypeWrapper): ...
 REPLICA_STATE_UNSPECIFIED: ReplicaState.ValueType  # 0
 REPLICA_STATE_GOOD: ReplicaState.ValueType  # 1
 REPLICA_STATE_SUSPECT: ReplicaState.ValueType  # 2
-"""on a server that is not live at the moment"""
+"""its server is currently not live"""
 REPLICA_STATE_CORRUPT: ReplicaState.ValueType  # 3
 REPLICA_STATE_MISSING: ReplicaState.ValueType  # 4
 Global___ReplicaState: _TypeAlias = ReplicaState  # noqa: Y015
 
 @_typing.final
 class KeepSession(_message.Message):
-    """What a head is asked, and what it answers."""
+    """Requests to a head, and its responses."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -54,7 +54,7 @@ class KeepSession(_message.Message):
     ENDED_BELOW_FIELD_NUMBER: _builtins.int
     session: _builtins.int
     ended_below: _builtins.int
-    """the uploads whose contents have lower numbers than this have ended"""
+    """all uploads with a lower content number have ended"""
     def __init__(
         self,
         *,
@@ -87,12 +87,12 @@ class SessionOpened(_message.Message):
     replication: _builtins.int
     min_replicas: _builtins.int
     log_level: _builtins.int
-    """see filegrid/levels.py; 0 is 1"""
+    """the feature level (see filegrid/levels.py); 0 means 1"""
     inline_bytes: _builtins.int
-    """files up to this length may be published with their contents"""
+    """the largest file that may be published as inline data"""
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """addresses of heads that were added since the grid was configured"""
+        """addresses of heads added since the grid was configured"""
 
     def __init__(
         self,
@@ -135,9 +135,7 @@ Global___Stat: _TypeAlias = Stat  # noqa: Y015
 
 @_typing.final
 class StatMany(_message.Message):
-    """One page of a folder, in the byte order of the names.
-    Answered as each by itself would be.
-    """
+    """Stat for several paths, each with its own result."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -188,7 +186,7 @@ class Stats(_message.Message):
     FOUND_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def found(self) -> _containers.RepeatedCompositeFieldContainer[Global___Stats.Found]:
-        """in the order of the paths"""
+        """in the order of the requested paths"""
 
     def __init__(
         self,
@@ -205,8 +203,9 @@ Global___Stats: _TypeAlias = Stats  # noqa: Y015
 
 @_typing.final
 class ListKeys(_message.Message):
-    """The keys that begin with a prefix, in the byte order of whole keys. Each file is one, and each folder
-    that says so, which ends with a slash. See filegrid/head/state/key_listing.py.
+    """Lists the keys with a prefix, in the byte order of whole keys. Every file is a key, and so is
+    every folder marked by `folders_with`, with a trailing slash. See
+    filegrid/head/state/key_listing.py.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -217,15 +216,15 @@ class ListKeys(_message.Message):
     LIMIT_FIELD_NUMBER: _builtins.int
     FOLDERS_WITH_FIELD_NUMBER: _builtins.int
     prefix: _builtins.str
-    """begins with a slash, as paths do"""
+    """starts with a slash, like a path"""
     after: _builtins.str
-    """keys greater than this; where a group is named, all behind that group"""
+    """list keys greater than this; if it names a group, skip the whole group"""
     delimiter: _builtins.str
-    """keys that are alike up to the first of these after the prefix are a group"""
+    """keys that match up to the first delimiter after the prefix form a group"""
     limit: _builtins.int
-    """of keys and groups together"""
+    """the limit on keys and groups together"""
     folders_with: _builtins.str
-    """in the metadata of folders that are keys; empty: none is"""
+    """The metadata entry that marks a folder as a key; empty: no folder is one."""
     def __init__(
         self,
         *,
@@ -251,10 +250,10 @@ class Keys(_message.Message):
     GROUPS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     after: _builtins.str
-    """where the next page begins, also behind an empty one; empty: none follows"""
+    """the cursor for the next page, even if this one is empty; empty at the end"""
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[_values_pb2.Node]:
-        """of keys in no group"""
+        """the keys that are in no group"""
 
     @_builtins.property
     def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
@@ -277,7 +276,7 @@ Global___Keys: _TypeAlias = Keys  # noqa: Y015
 
 @_typing.final
 class ChangeMany(_message.Message):
-    """Changes, each as if it had come by itself: with an identity, and an outcome, of its own."""
+    """A batch of independent changes, each with its own idempotency key and outcome."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -368,7 +367,7 @@ class Changed(_message.Message):
     OUTCOMES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def outcomes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Changed.Outcome]:
-        """in the order of the changes"""
+        """in the order of the requested changes"""
 
     def __init__(
         self,
@@ -385,6 +384,8 @@ Global___Changed: _TypeAlias = Changed  # noqa: Y015
 
 @_typing.final
 class List(_message.Message):
+    """Lists one page of a folder, in the byte order of the names."""
+
     DESCRIPTOR: _descriptor.Descriptor
 
     PATH_FIELD_NUMBER: _builtins.int
@@ -396,14 +397,14 @@ class List(_message.Message):
     WITH_TOTALS_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     after: _builtins.str
-    """names greater than this"""
+    """list names greater than this"""
     limit: _builtins.int
     with_chunks: _builtins.bool
-    """for who reads all of them: fewer nodes then, with their manifests"""
+    """Include manifests, for a client that will read every file; pages are shorter."""
     knows_parts: _builtins.bool
-    """as in Manifest"""
+    """see Manifest"""
     takes_data: _builtins.bool
-    """likewise"""
+    """see Manifest"""
     with_totals: _builtins.bool
     def __init__(
         self,
@@ -426,7 +427,7 @@ Global___List: _TypeAlias = List  # noqa: Y015
 
 @_typing.final
 class Total(_message.Message):
-    """What is below a node, at any depth; of a file, itself."""
+    """The totals of a folder's whole subtree, or of a single file."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -459,16 +460,16 @@ class Listing(_message.Message):
     IN_PART_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     in_part: _builtins.bool
-    """only folders that lead to what the asker may read: there may be more"""
+    """restricted to folders that lead to paths which the caller may read"""
     @_builtins.property
     def totals(self) -> _containers.RepeatedCompositeFieldContainer[Global___Total]:
-        """where asked for, of each node"""
+        """one per node, if requested"""
 
     @_builtins.property
     def nodes(self) -> _containers.RepeatedCompositeFieldContainer[_values_pb2.Node]: ...
     @_builtins.property
     def pages(self) -> _containers.RepeatedCompositeFieldContainer[Global___ManifestPage]:
-        """where asked for, of each node; empty unless it is of one chunk"""
+        """One per node, if requested; empty unless the file has a single chunk."""
 
     def __init__(
         self,
@@ -525,18 +526,18 @@ class PlacedChunk(_message.Message):
     TICKET_FIELD_NUMBER: _builtins.int
     DATA_FIELD_NUMBER: _builtins.int
     ticket: _builtins.bytes
-    """to read it, where the grid has grants"""
+    """the read ticket, if the grid has grants"""
     data: _builtins.bytes
-    """all of it, where the head has it at hand; then no replicas are told"""
+    """the whole chunk, if the head has it inline; replicas are then omitted"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef:
-        """without an id where it is made of parts"""
+        """has no id if the chunk consists of extents"""
 
     @_builtins.property
     def replicas(self) -> _containers.RepeatedCompositeFieldContainer[Global___Replica]: ...
     @_builtins.property
     def parts(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlacedPart]:
-        """in order; each ends where the next one begins"""
+        """the extents, in order; each ends where the next begins"""
 
     def __init__(
         self,
@@ -564,9 +565,9 @@ class PlacedPart(_message.Message):
     REPLICAS_FIELD_NUMBER: _builtins.int
     TICKET_FIELD_NUMBER: _builtins.int
     start: _builtins.int
-    """its place in the chunk, a multiple of 64 KiB"""
+    """the extent's offset in the chunk, a multiple of 64 KiB"""
     ticket: _builtins.bytes
-    """as in PlacedChunk"""
+    """see PlacedChunk"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef: ...
     @_builtins.property
@@ -600,9 +601,9 @@ class Manifest(_message.Message):
     first_index: _builtins.int
     limit: _builtins.int
     knows_parts: _builtins.bool
-    """whoever does not is told to wait until the chunks have been made whole"""
+    """The client can read extents; otherwise it must wait until they are merged."""
     takes_data: _builtins.bool
-    """likewise, until what the heads have is on chunk servers"""
+    """the client can read inline data; otherwise it must wait for the flush"""
     def __init__(
         self,
         *,
@@ -630,12 +631,12 @@ class ManifestPage(_message.Message):
     LOST_DISKS_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     locations_incomplete: _builtins.bool
-    """some server has not reported yet: ask again before saying "missing" """
+    """A server has not reported yet, so retry before concluding "missing"."""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___PlacedChunk]: ...
     @_builtins.property
     def lost_disks(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """servers with disks that are lost: what was on them may come back"""
+        """servers with lost disks, whose replicas may return"""
 
     def __init__(
         self,
@@ -655,7 +656,7 @@ Global___ManifestPage: _TypeAlias = ManifestPage  # noqa: Y015
 
 @_typing.final
 class OpenFile(_message.Message):
-    """Stat, and the first page of the manifest where it is a file."""
+    """Stat and, for a file, the first page of its manifest."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -665,11 +666,11 @@ class OpenFile(_message.Message):
     TAKES_DATA_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     limit: _builtins.int
-    """chunks"""
+    """the most chunks to return"""
     knows_parts: _builtins.bool
-    """as in Manifest"""
+    """see Manifest"""
     takes_data: _builtins.bool
-    """likewise"""
+    """see Manifest"""
     def __init__(
         self,
         *,
@@ -694,7 +695,7 @@ class OpenedFile(_message.Message):
     PAGE_FIELD_NUMBER: _builtins.int
     TAKES_PARTS_FIELD_NUMBER: _builtins.int
     takes_parts: _builtins.bool
-    """an append may keep a part of the last chunk"""
+    """an append may keep the start of the last chunk as an extent"""
     @_builtins.property
     def node(self) -> _values_pb2.Node: ...
     @_builtins.property
@@ -716,7 +717,7 @@ Global___OpenedFile: _TypeAlias = OpenedFile  # noqa: Y015
 
 @_typing.final
 class OpenMany(_message.Message):
-    """Answered as each by itself would be; without what has no room any more in one answer."""
+    """OpenFile for several files, each with its own result. Results that do not fit are left unset."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -767,7 +768,7 @@ class OpenedFiles(_message.Message):
     FOUND_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def found(self) -> _containers.RepeatedCompositeFieldContainer[Global___OpenedFiles.Found]:
-        """in the order of the question"""
+        """in the order of the requested files"""
 
     def __init__(
         self,
@@ -811,7 +812,7 @@ class Targets(_message.Message):
     TARGETS_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def targets(self) -> _containers.RepeatedCompositeFieldContainer[Global___Target]:
-        """in the order of the pipeline"""
+        """in pipeline order"""
 
     def __init__(
         self,
@@ -840,19 +841,19 @@ class Allocate(_message.Message):
     RACK_FIELD_NUMBER: _builtins.int
     session: _builtins.int
     count: _builtins.int
-    """how many chunks"""
+    """the number of chunks"""
     bytes: _builtins.int
-    """of each, at most"""
+    """the maximum size of each chunk"""
     replication: _builtins.int
     path: _builtins.str
-    """of the file: the policy of its folder holds"""
+    """the file's path, which selects the folder policy"""
     spread: _values_pb2.Spread.ValueType
-    """instead of the policy's"""
+    """overrides the policy"""
     rack: _builtins.str
-    """of the caller, where he knows it: pipelines begin near him"""
+    """the caller's rack, if known; pipelines start near it"""
     @_builtins.property
     def exclude(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """servers that just failed the caller"""
+        """servers on which the caller's writes just failed"""
 
     def __init__(
         self,
@@ -878,7 +879,7 @@ Global___Allocate: _TypeAlias = Allocate  # noqa: Y015
 
 @_typing.final
 class Apart(_message.Message):
-    """A chunk server that cannot reach another one."""
+    """A chunk server that cannot reach another."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -910,16 +911,16 @@ class Allocation(_message.Message):
     APART_FIELD_NUMBER: _builtins.int
     TICKET_FIELD_NUMBER: _builtins.int
     replication: _builtins.int
-    """that each of them should have"""
+    """the target replica count of each chunk"""
     spread: _values_pb2.Spread.ValueType
-    """that holds for them"""
+    """the placement rule that applies"""
     ticket: _builtins.bytes
-    """to write chunks of the session, where the grid has grants"""
+    """the session's write ticket, if the grid has grants"""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___Targets]: ...
     @_builtins.property
     def apart(self) -> _containers.RepeatedCompositeFieldContainer[Global___Apart]:
-        """of all the targets"""
+        """broken connections among the targets"""
 
     def __init__(
         self,
@@ -949,16 +950,16 @@ class Complain(_message.Message):
     class _KindEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[Complain._Kind.ValueType], _builtins.type):
         DESCRIPTOR: _descriptor.EnumDescriptor
         KIND_DAMAGED: Complain._Kind.ValueType  # 0
-        """the replica is not what it should be, or not there"""
+        """the replica is corrupt or missing"""
         KIND_FAILED: Complain._Kind.ValueType  # 1
-        """the server could not be reached, or did not do what it was asked for"""
+        """the server was unreachable or the request failed"""
         KIND_SLOW: Complain._Kind.ValueType  # 2
 
     class Kind(_Kind, metaclass=_KindEnumTypeWrapper): ...
     KIND_DAMAGED: Complain.Kind.ValueType  # 0
-    """the replica is not what it should be, or not there"""
+    """the replica is corrupt or missing"""
     KIND_FAILED: Complain.Kind.ValueType  # 1
-    """the server could not be reached, or did not do what it was asked for"""
+    """the server was unreachable or the request failed"""
     KIND_SLOW: Complain.Kind.ValueType  # 2
 
     CHUNK_ID_FIELD_NUMBER: _builtins.int
@@ -967,12 +968,12 @@ class Complain(_message.Message):
     KIND_FIELD_NUMBER: _builtins.int
     VIA_FIELD_NUMBER: _builtins.int
     chunk_id: _builtins.bytes
-    """with KIND_DAMAGED"""
+    """set with KIND_DAMAGED"""
     server: _builtins.str
     reason: _builtins.str
     kind: Global___Complain.Kind.ValueType
     via: _builtins.str
-    """the chunk server that could not reach it; empty: the caller himself"""
+    """the chunk server that could not reach it; empty: the caller"""
     def __init__(
         self,
         *,
@@ -1011,7 +1012,7 @@ Global___GetStatus: _TypeAlias = GetStatus  # noqa: Y015
 
 @_typing.final
 class Removed(_message.Message):
-    """What was removed for good, and still takes room: whoever has it open may read on for a while."""
+    """Deleted data that awaits garbage collection, so that open files stay readable for a while."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1020,11 +1021,11 @@ class Removed(_message.Message):
     FIRST_SECONDS_FIELD_NUMBER: _builtins.int
     LAST_SECONDS_FIELD_NUMBER: _builtins.int
     chunks: _builtins.int
-    """up to some hundred thousand are counted"""
+    """the count stops at a few hundred thousand"""
     bytes: _builtins.int
-    """in one replica of each"""
+    """counting one replica of each chunk"""
     first_seconds: _builtins.float
-    """until the first of it is collected"""
+    """the time until the first chunk is collected"""
     last_seconds: _builtins.float
     def __init__(
         self,
@@ -1057,9 +1058,9 @@ class HeadStatus(_message.Message):
     role: _builtins.str
     log_index: _builtins.int
     release: _builtins.str
-    """empty where it is not known"""
+    """empty if unknown"""
     certificate_expires_ms: _builtins.int
-    """since 1970; 0: not known"""
+    """Unix time; 0 if unknown"""
     def __init__(
         self,
         *,
@@ -1091,9 +1092,9 @@ class HealthStatus(_message.Message):
     address: _builtins.str
     role: _builtins.str
     release: _builtins.str
-    """empty where it is not known"""
+    """empty if unknown"""
     certificate_expires_ms: _builtins.int
-    """since 1970; 0: not known"""
+    """Unix time; 0 if unknown"""
     def __init__(
         self,
         *,
@@ -1113,7 +1114,7 @@ Global___HealthStatus: _TypeAlias = HealthStatus  # noqa: Y015
 
 @_typing.final
 class Scrubbed(_message.Message):
-    """How far a chunk server has read back what it holds."""
+    """The progress of a chunk server's scrub."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1121,11 +1122,11 @@ class Scrubbed(_message.Message):
     OLDEST_VERIFIED_MS_FIELD_NUMBER: _builtins.int
     ROT_FOUND_FIELD_NUMBER: _builtins.int
     never_verified: _builtins.int
-    """replicas not read back since they came"""
+    """replicas not verified since they arrived"""
     oldest_verified_ms: _builtins.int
-    """all others were read back since then; 0: there are no others"""
+    """the oldest verification of the others; 0 if there are none"""
     rot_found: _builtins.int
-    """damaged replicas since the server started"""
+    """damaged replicas found since the server started"""
     def __init__(
         self,
         *,
@@ -1154,9 +1155,9 @@ class DiskStatus(_message.Message):
     FREE_BYTES_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     state: _builtins.str
-    """good, readable, lost"""
+    """good, readable or lost"""
     trouble: _builtins.str
-    """why it is not good"""
+    """the problem, if the disk is not good"""
     capacity_bytes: _builtins.int
     free_bytes: _builtins.int
     def __init__(
@@ -1209,18 +1210,18 @@ class ServerStatus(_message.Message):
     disk_bytes_per_second: _builtins.float
     certificate_expires_ms: _builtins.int
     reason: _builtins.str
-    """why it is not live, or what is wrong with it"""
+    """why the server is not live, or any other problem"""
     release: _builtins.str
-    """empty where it is not known"""
+    """empty if unknown"""
     held_bytes: _builtins.int
-    """in all its chunks"""
+    """the total size of its chunks"""
     @_builtins.property
     def scrubbed(self) -> Global___Scrubbed: ...
     @_builtins.property
     def disks(self) -> _containers.RepeatedCompositeFieldContainer[Global___DiskStatus]: ...
     @_builtins.property
     def not_reached(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """chunk servers that it cannot reach"""
+        """chunk servers that this server cannot reach"""
 
     def __init__(
         self,
@@ -1253,7 +1254,7 @@ Global___ServerStatus: _TypeAlias = ServerStatus  # noqa: Y015
 
 @_typing.final
 class UpgradeStatus(_message.Message):
-    """What the heads' log may carry, and why it may not carry more; see filegrid/levels.py."""
+    """The log's feature level, and what prevents raising it; see filegrid/levels.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1283,14 +1284,14 @@ class UpgradeStatus(_message.Message):
     UNABLE_FIELD_NUMBER: _builtins.int
     log_level: _builtins.int
     latest_level: _builtins.int
-    """that the leader knows"""
+    """the highest level that the leader supports"""
     @_builtins.property
     def waits_for(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpgradeStatus.Waiting]:
-        """heads without which the next level cannot begin"""
+        """heads that block the next level"""
 
     @_builtins.property
     def unable(self) -> _containers.RepeatedCompositeFieldContainer[Global___UpgradeStatus.Waiting]:
-        """heads that cannot read the log, and get nothing of it"""
+        """heads that cannot read the log, and are not sent it"""
 
     def __init__(
         self,
@@ -1310,7 +1311,7 @@ Global___UpgradeStatus: _TypeAlias = UpgradeStatus  # noqa: Y015
 
 @_typing.final
 class ShortChunks(_message.Message):
-    """Chunks with too few replicas that have equally many left."""
+    """Under-replicated chunks that have the same number of replicas left."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1320,7 +1321,7 @@ class ShortChunks(_message.Message):
     replicas: _builtins.int
     chunks: _builtins.int
     since_ms: _builtins.int
-    """since 1970: of the first of them"""
+    """Unix time at which the first became under-replicated"""
     def __init__(
         self,
         *,
@@ -1355,7 +1356,7 @@ class ChunkCounts(_message.Message):
     corrupt: _builtins.int
     repairing: _builtins.int
     in_one_rack: _builtins.int
-    """that have all their replicas, and no other rack has one"""
+    """fully replicated chunks whose replicas are all in one rack"""
     @_builtins.property
     def short(self) -> _containers.RepeatedCompositeFieldContainer[Global___ShortChunks]: ...
     def __init__(
@@ -1409,13 +1410,13 @@ class Status(_message.Message):
     files: _builtins.int
     bytes: _builtins.int
     condition: _builtins.str
-    """green, yellow, red; unknown: not all is known yet"""
+    """green, yellow or red; unknown while information is incomplete"""
     takes_writes: _builtins.bool
-    """of a leader alone"""
+    """set only by the leader"""
     replication: _builtins.int
     """the grid's default; 0 if the head does not report it"""
     wall_ms: _builtins.int
-    """of a leader alone: what time it is for it"""
+    """the leader's wall clock; set only by the leader"""
     @_builtins.property
     def heads(self) -> _containers.RepeatedCompositeFieldContainer[Global___HeadStatus]: ...
     @_builtins.property
@@ -1428,11 +1429,11 @@ class Status(_message.Message):
     def warnings(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     @_builtins.property
     def verdicts(self) -> _containers.RepeatedCompositeFieldContainer[_health_pb2.Event]:
-        """the last of the health nodes, the newest last"""
+        """recent verdicts of the health nodes, oldest first"""
 
     @_builtins.property
     def because(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """why it is not green"""
+        """the reasons why the condition is not green"""
 
     @_builtins.property
     def work(self) -> _containers.RepeatedCompositeFieldContainer[Global___Work]: ...
@@ -1440,15 +1441,15 @@ class Status(_message.Message):
     def backups(self) -> Global___BackupStatus: ...
     @_builtins.property
     def upgrade(self) -> Global___UpgradeStatus:
-        """of a leader alone"""
+        """set only by the leader"""
 
     @_builtins.property
     def removed(self) -> Global___Removed:
-        """where asked for"""
+        """set if requested"""
 
     @_builtins.property
     def rights(self) -> Global___RightsStatus:
-        """of a release that knows of grants"""
+        """set by releases that support grants"""
 
     def __init__(
         self,
@@ -1491,7 +1492,7 @@ class RightsStatus(_message.Message):
 
     GRANTS_FIELD_NUMBER: _builtins.int
     grants: _builtins.int
-    """0: everybody may do everything"""
+    """0 means that every client has full access"""
     def __init__(
         self,
         *,
@@ -1507,7 +1508,7 @@ Global___RightsStatus: _TypeAlias = RightsStatus  # noqa: Y015
 
 @_typing.final
 class BackupStatus(_message.Message):
-    """The backups of the metadata that the grid keeps in itself."""
+    """The metadata backups that the grid stores on its own chunk servers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1517,14 +1518,14 @@ class BackupStatus(_message.Message):
     LAST_BYTES_FIELD_NUMBER: _builtins.int
     FAILURE_FIELD_NUMBER: _builtins.int
     interval_seconds: _builtins.int
-    """0: none are made"""
+    """0 if backups are disabled"""
     kept: _builtins.int
     last_ms: _builtins.int
-    """when the newest was kept, since 1970"""
+    """Unix time of the newest backup"""
     last_bytes: _builtins.int
-    """of its own length"""
+    """the size of the newest backup"""
     failure: _builtins.str
-    """why the last try failed; empty where it did not"""
+    """the error of the last attempt; empty if it succeeded"""
     def __init__(
         self,
         *,
@@ -1544,8 +1545,8 @@ Global___BackupStatus: _TypeAlias = BackupStatus  # noqa: Y015
 
 @_typing.final
 class Drain(_message.Message):
-    """For operators: chunk servers are to leave, or stay after all. A target is a server's name, or
-    "rack:" and a rack or what racks begin with.
+    """Operator request: drain chunk servers, or cancel their drain. A target is a server name, or
+    "rack:" followed by a rack or a rack prefix.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -1555,7 +1556,7 @@ class Drain(_message.Message):
     DRY_RUN_FIELD_NUMBER: _builtins.int
     undo: _builtins.bool
     dry_run: _builtins.bool
-    """change nothing, tell how it is"""
+    """only report the state"""
     @_builtins.property
     def targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1585,12 +1586,12 @@ class DrainReport(_message.Message):
     BLOCKERS_FIELD_NUMBER: _builtins.int
     server: _builtins.str
     state: _builtins.str
-    """as in ServerStatus"""
+    """see ServerStatus"""
     chunks_left: _builtins.int
-    """that have too few replicas without this server"""
+    """chunks that would be under-replicated without this server"""
     bytes_left: _builtins.int
     open_uploads: _builtins.int
-    """chunks there of uploads that are under way"""
+    """chunks on this server that belong to uploads in progress"""
     @_builtins.property
     def blockers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(
@@ -1613,7 +1614,7 @@ Global___DrainReport: _TypeAlias = DrainReport  # noqa: Y015
 
 @_typing.final
 class StartBalance(_message.Message):
-    """For operators: make the chunk servers evenly full now, and at full speed."""
+    """Operator request: rebalance the chunk servers now, at full speed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1630,7 +1631,7 @@ Global___StartBalance: _TypeAlias = StartBalance  # noqa: Y015
 
 @_typing.final
 class RepairNow(_message.Message):
-    """For operators: wait for no server that vanished with others, or was stopped in good order."""
+    """Operator request: skip the repair delay for servers that failed together or stopped cleanly."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1647,17 +1648,17 @@ Global___RepairNow: _TypeAlias = RepairNow  # noqa: Y015
 
 @_typing.final
 class WhatIf(_message.Message):
-    """What if these chunk servers were down: of some of the chunks at a time, in the order of their ids."""
+    """Simulates the loss of chunk servers, for one page of chunks at a time in id order."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     TARGETS_FIELD_NUMBER: _builtins.int
     AFTER_FIELD_NUMBER: _builtins.int
     after: _builtins.bytes
-    """a chunk id"""
+    """the chunk id after which the page starts"""
     @_builtins.property
     def targets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """as in Drain"""
+        """see Drain"""
 
     def __init__(
         self,
@@ -1683,11 +1684,11 @@ class AffectedFile(_message.Message):
     SINGLE_CHUNKS_FIELD_NUMBER: _builtins.int
     UNWRITABLE_FIELD_NUMBER: _builtins.int
     path: _builtins.str
-    """empty: in the trash"""
+    """empty if the file is in the trash"""
     content_id: _builtins.bytes
     unreadable_chunks: _builtins.int
     single_chunks: _builtins.int
-    """on their last replica"""
+    """chunks that would have one replica left"""
     unwritable: _builtins.bool
     def __init__(
         self,
@@ -1708,7 +1709,7 @@ Global___AffectedFile: _TypeAlias = AffectedFile  # noqa: Y015
 
 @_typing.final
 class Forecast(_message.Message):
-    """What is said of chunks is of this page of them."""
+    """The result of WhatIf. The chunk figures cover only this page."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1729,33 +1730,33 @@ class Forecast(_message.Message):
     LOCATIONS_INCOMPLETE_FIELD_NUMBER: _builtins.int
     CRITICAL_BYTES_FIELD_NUMBER: _builtins.int
     servers_left: _builtins.int
-    """that can take chunks"""
+    """remaining servers that can accept writes"""
     min_replicas: _builtins.int
-    """without so many of them no file can be written"""
+    """the number of servers required for any write"""
     bytes_per_second: _builtins.int
-    """what those that are left may copy; 0: no limit"""
+    """the repair throttle of the remaining servers; 0: unlimited"""
     free_bytes: _builtins.int
-    """on them"""
+    """on the remaining servers"""
     wait_seconds: _builtins.float
-    """until repair of everything begins"""
+    """the delay until full repair begins"""
     chunks: _builtins.int
-    """that were looked at"""
+    """the number of chunks examined"""
     unreadable_chunks: _builtins.int
     single_chunks: _builtins.int
     short_chunks: _builtins.int
-    """that have fewer replicas than wanted, those above with them"""
+    """under-replicated chunks, including the two counts above"""
     copy_bytes: _builtins.int
-    """to be made anew"""
+    """the amount to re-replicate"""
     most_wanted: _builtins.int
-    """replicas of one chunk"""
+    """the highest replication of any chunk"""
     next: _builtins.bytes
-    """where the next page begins; empty after the last"""
+    """the cursor for the next page; empty at the end"""
     locations_incomplete: _builtins.bool
     critical_bytes: _builtins.int
-    """of those to be made anew, the first copies of what has one replica"""
+    """the part of copy_bytes that restores a second replica"""
     @_builtins.property
     def servers(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """that the targets mean"""
+        """the servers that the targets select"""
 
     @_builtins.property
     def files(self) -> _containers.RepeatedCompositeFieldContainer[Global___AffectedFile]: ...
@@ -1789,7 +1790,7 @@ Global___Forecast: _TypeAlias = Forecast  # noqa: Y015
 
 @_typing.final
 class Work(_message.Message):
-    """What goes on by itself."""
+    """The progress of a background job."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1802,13 +1803,13 @@ class Work(_message.Message):
     kind: _builtins.str
     """"repair", "drain" or "balance" """
     server: _builtins.str
-    """which one is drained"""
+    """the server being drained"""
     chunks_left: _builtins.int
     bytes_left: _builtins.int
     seconds_left: _builtins.float
-    """0: not known"""
+    """0 if unknown"""
     waits_for: _builtins.str
-    """why nothing happens now; empty where something does"""
+    """why the job is paused; empty while it runs"""
     def __init__(
         self,
         *,
@@ -1849,7 +1850,7 @@ Global___DrainReports: _TypeAlias = DrainReports  # noqa: Y015
 
 @_typing.final
 class ListDeficits(_message.Message):
-    """The chunks that are not as they should be, a page at a time, for fsck."""
+    """Lists unhealthy chunks for fsck, one page at a time."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1859,7 +1860,7 @@ class ListDeficits(_message.Message):
     after: _builtins.bytes
     limit: _builtins.int
     in_one_rack: _builtins.bool
-    """those too whose replicas are only not spread"""
+    """also list chunks whose only problem is poor rack spread"""
     def __init__(
         self,
         *,
@@ -1890,9 +1891,9 @@ class Deficit(_message.Message):
     index: _builtins.int
     wanted: _builtins.int
     waiting_ms: _builtins.int
-    """since when the head has known of it"""
+    """how long the head has known of the deficit"""
     in_one_rack: _builtins.bool
-    """it has its replicas, all in the same rack"""
+    """fully replicated, but all replicas are in one rack"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef: ...
     @_builtins.property
@@ -1944,7 +1945,7 @@ Global___Deficits: _TypeAlias = Deficits  # noqa: Y015
 
 @_typing.final
 class ListPolicies(_message.Message):
-    """Folders with policies, in the order of their numbers."""
+    """Lists the folders that have policies, ordered by folder id."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -1981,7 +1982,7 @@ class FolderPolicy(_message.Message):
     USED_FILES_FIELD_NUMBER: _builtins.int
     folder: _builtins.int
     path: _builtins.str
-    """empty: it is in the trash"""
+    """empty if the folder is in the trash"""
     replication: _builtins.int
     spread: _values_pb2.Spread.ValueType
     trash_seconds: _builtins.int
@@ -2038,7 +2039,7 @@ class Policies(_message.Message):
     APPLYING_FIELD_NUMBER: _builtins.int
     more: _builtins.bool
     applying: _builtins.bool
-    """files that exist do not all follow them yet"""
+    """the policies are still being applied to existing files"""
     @_builtins.property
     def policies(self) -> _containers.RepeatedCompositeFieldContainer[Global___FolderPolicy]: ...
     def __init__(
@@ -2058,8 +2059,8 @@ Global___Policies: _TypeAlias = Policies  # noqa: Y015
 
 @_typing.final
 class ListGrants(_message.Message):
-    """The grants that hold at a folder or below it, and that the caller may know of. Some are looked at
-    for one answer, and it may have none while there are more.
+    """Lists the grants at or below a folder that the caller may see. Each request scans a limited
+    number, so a page may be empty although more follow.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -2069,7 +2070,7 @@ class ListGrants(_message.Message):
     AFTER_WHO_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     after_folder: _builtins.int
-    """as the answer before says"""
+    """the cursor from the previous response"""
     after_who: _builtins.str
     def __init__(
         self,
@@ -2098,7 +2099,7 @@ class Grant(_message.Message):
     who: _builtins.str
     right: _values_pb2.Right.ValueType
     is_here: _builtins.bool
-    """a key has this name, or somebody with such a certificate is connected"""
+    """an access key has this name, or a client with this certificate is connected"""
     def __init__(
         self,
         *,
@@ -2151,7 +2152,7 @@ class ListTrash(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     after: _builtins.int
-    """a trash id"""
+    """the trash id after which the page starts"""
     limit: _builtins.int
     def __init__(
         self,
@@ -2180,13 +2181,13 @@ class TrashEntry(_message.Message):
     LEFT_MS_FIELD_NUMBER: _builtins.int
     trash_id: _builtins.int
     path: _builtins.str
-    """where it was"""
+    """the path before removal"""
     kind: _values_pb2.NodeKind.ValueType
     files: _builtins.int
     bytes: _builtins.int
     removed_ms: _builtins.int
     left_ms: _builtins.int
-    """until it is taken apart"""
+    """the time until the entry is purged"""
     def __init__(
         self,
         *,

@@ -21,9 +21,9 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Opinion(_message.Message):
-    """The health nodes: what they ask the heads, tell each other, and keep.
+    """The messages that health nodes send to heads and to each other, and the events that they store.
 
-    What a health node holds of the head that leads.
+    A health node's assessment of the leader.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -35,9 +35,9 @@ class Opinion(_message.Message):
     leader: _builtins.str
     incarnation: _builtins.bytes
     epoch: _builtins.int
-    """in which it leads"""
+    """the leader's epoch"""
     evidence: _builtins.str
-    """why it is unfit to lead; empty: it is fit"""
+    """why the leader is unfit; empty if it is fit"""
     def __init__(
         self,
         *,
@@ -78,7 +78,7 @@ Global___Evidence: _TypeAlias = Evidence  # noqa: Y015
 
 @_typing.final
 class Event(_message.Message):
-    """What came to pass among the nodes that lead."""
+    """An entry in the event log, such as an election or a server failure."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -92,15 +92,15 @@ class Event(_message.Message):
         KIND_ELECTION: Event._Kind.ValueType  # 1
         """the heads elected `node`"""
         KIND_VERDICT: Event._Kind.ValueType  # 2
-        """a majority of the health nodes found that `node` was unfit to lead"""
+        """a majority of the health nodes found `node` unfit to lead"""
         KIND_COORDINATOR: Event._Kind.ValueType  # 3
         """the health nodes elected `node`"""
         KIND_JOINED: Event._Kind.ValueType  # 10
-        """Of chunk servers, as the leading head noted them in the log."""
+        """Chunk server events, which the leader records in the log."""
         KIND_DIED: Event._Kind.ValueType  # 11
         KIND_RETURNED: Event._Kind.ValueType  # 12
         KIND_LEFT: Event._Kind.ValueType  # 13
-        """stopped in good order"""
+        """shut down cleanly"""
         KIND_SUSPECT: Event._Kind.ValueType  # 14
         KIND_TRUSTED: Event._Kind.ValueType  # 15
         KIND_REPAIR_BEGUN: Event._Kind.ValueType  # 16
@@ -108,34 +108,34 @@ class Event(_message.Message):
         KIND_ROT_FOUND: Event._Kind.ValueType  # 18
         KIND_ROT_HEALED: Event._Kind.ValueType  # 19
         KIND_DISK: Event._Kind.ValueType  # 20
-        """one of its disks is in another condition"""
+        """the state of one of its disks changed"""
         KIND_DRAINING: Event._Kind.ValueType  # 21
-        """it is to leave"""
+        """its drain started"""
         KIND_DRAINED: Event._Kind.ValueType  # 22
-        """and may be switched off"""
+        """its drain finished, and it can be switched off"""
         KIND_STAYS: Event._Kind.ValueType  # 23
-        """it was to leave, and stays after all"""
+        """its drain was cancelled"""
         KIND_BACKUP_FAILED: Event._Kind.ValueType  # 30
-        """Of the backups that the grid keeps in itself; `node` is the head that makes them."""
+        """Automatic metadata backups. `node` is the head that makes them."""
         KIND_BACKUP_KEPT: Event._Kind.ValueType  # 31
-        """the first one after that"""
+        """the first success after a failure"""
         KIND_TRASH_YIELDED: Event._Kind.ValueType  # 40
-        """disks were full: what was removed went before its time"""
+        """trash was purged early because disks were full"""
 
     class Kind(_Kind, metaclass=_KindEnumTypeWrapper): ...
     KIND_UNSPECIFIED: Event.Kind.ValueType  # 0
     KIND_ELECTION: Event.Kind.ValueType  # 1
     """the heads elected `node`"""
     KIND_VERDICT: Event.Kind.ValueType  # 2
-    """a majority of the health nodes found that `node` was unfit to lead"""
+    """a majority of the health nodes found `node` unfit to lead"""
     KIND_COORDINATOR: Event.Kind.ValueType  # 3
     """the health nodes elected `node`"""
     KIND_JOINED: Event.Kind.ValueType  # 10
-    """Of chunk servers, as the leading head noted them in the log."""
+    """Chunk server events, which the leader records in the log."""
     KIND_DIED: Event.Kind.ValueType  # 11
     KIND_RETURNED: Event.Kind.ValueType  # 12
     KIND_LEFT: Event.Kind.ValueType  # 13
-    """stopped in good order"""
+    """shut down cleanly"""
     KIND_SUSPECT: Event.Kind.ValueType  # 14
     KIND_TRUSTED: Event.Kind.ValueType  # 15
     KIND_REPAIR_BEGUN: Event.Kind.ValueType  # 16
@@ -143,19 +143,19 @@ class Event(_message.Message):
     KIND_ROT_FOUND: Event.Kind.ValueType  # 18
     KIND_ROT_HEALED: Event.Kind.ValueType  # 19
     KIND_DISK: Event.Kind.ValueType  # 20
-    """one of its disks is in another condition"""
+    """the state of one of its disks changed"""
     KIND_DRAINING: Event.Kind.ValueType  # 21
-    """it is to leave"""
+    """its drain started"""
     KIND_DRAINED: Event.Kind.ValueType  # 22
-    """and may be switched off"""
+    """its drain finished, and it can be switched off"""
     KIND_STAYS: Event.Kind.ValueType  # 23
-    """it was to leave, and stays after all"""
+    """its drain was cancelled"""
     KIND_BACKUP_FAILED: Event.Kind.ValueType  # 30
-    """Of the backups that the grid keeps in itself; `node` is the head that makes them."""
+    """Automatic metadata backups. `node` is the head that makes them."""
     KIND_BACKUP_KEPT: Event.Kind.ValueType  # 31
-    """the first one after that"""
+    """the first success after a failure"""
     KIND_TRASH_YIELDED: Event.Kind.ValueType  # 40
-    """disks were full: what was removed went before its time"""
+    """trash was purged early because disks were full"""
 
     KIND_FIELD_NUMBER: _builtins.int
     EPOCH_FIELD_NUMBER: _builtins.int
@@ -166,17 +166,17 @@ class Event(_message.Message):
     TEXT_FIELD_NUMBER: _builtins.int
     kind: Global___Event.Kind.ValueType
     epoch: _builtins.int
-    """of the heads, or for a coordinator of the health nodes"""
+    """the heads' epoch or, for KIND_COORDINATOR, the health nodes' epoch"""
     node: _builtins.str
     incarnation: _builtins.bytes
-    """of a verdict"""
+    """set for a verdict"""
     at_ms: _builtins.int
-    """since 1970, by the clock of the node that noted it"""
+    """Unix time, by the clock of the node that recorded the event"""
     text: _builtins.str
-    """what there is to say of it"""
+    """a human-readable description"""
     @_builtins.property
     def evidence(self) -> _containers.RepeatedCompositeFieldContainer[Global___Evidence]:
-        """of a verdict: of each health node that agreed"""
+        """for a verdict: the evidence of each health node that agreed"""
 
     def __init__(
         self,
@@ -199,7 +199,7 @@ Global___Event: _TypeAlias = Event  # noqa: Y015
 
 @_typing.final
 class Probe(_message.Message):
-    """From a health node, to every head and to the other health nodes, some times a second."""
+    """Sent several times a second by each health node, to every head and every other health node."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -209,18 +209,18 @@ class Probe(_message.Message):
     VERDICT_STANDS_FIELD_NUMBER: _builtins.int
     CERTIFICATE_EXPIRES_MS_FIELD_NUMBER: _builtins.int
     coordinates: _builtins.bool
-    """the sender coordinates the health nodes"""
+    """the sender is the coordinator of the health nodes"""
     verdict_stands: _builtins.bool
-    """it is new, and the heads should act on it"""
+    """the verdict is current, and the heads should act on it"""
     certificate_expires_ms: _builtins.int
-    """of the sender"""
+    """the expiry of the sender's certificate"""
     @_builtins.property
     def opinion(self) -> Global___Opinion:
-        """unset: it cannot tell"""
+        """unset if the sender cannot judge the leader"""
 
     @_builtins.property
     def verdict(self) -> Global___Event:
-        """the last that the sender knows of"""
+        """the latest verdict known to the sender"""
 
     def __init__(
         self,
@@ -241,7 +241,7 @@ Global___Probe: _TypeAlias = Probe  # noqa: Y015
 
 @_typing.final
 class Probed(_message.Message):
-    """A head's answer, from memory."""
+    """A head's response to Probe, served from memory."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -257,25 +257,25 @@ class Probed(_message.Message):
     HAS_NO_VOTE_FIELD_NUMBER: _builtins.int
     REVOKED_FIELD_NUMBER: _builtins.int
     leader: _builtins.str
-    """who leads, as far as it knows; empty: nobody"""
+    """the leader known to this head; empty if there is none"""
     incarnation: _builtins.bytes
     epoch: _builtins.int
-    """in which that one leads"""
+    """that leader's epoch"""
     serves: _builtins.bool
-    """this head leads, and holds the lease"""
+    """this head is the leader and holds the lease"""
     last_index: _builtins.int
-    """of its log"""
+    """the last index of this head's log"""
     applied_index: _builtins.int
     disk_waits_ms: _builtins.int
-    """how long the oldest write to the log has not ended"""
+    """how long the oldest unfinished log write has been pending"""
     voters: _builtins.int
-    """how many heads have a vote; 0: it does not say"""
+    """the number of voting heads; 0 if not reported"""
     has_no_vote: _builtins.bool
     revoked: _builtins.int
-    """of the leader; as in Heartbeat"""
+    """set by the leader; see Heartbeat"""
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """addresses of heads that were added since the grid was configured"""
+        """addresses of heads added since the grid was configured"""
 
     def __init__(
         self,
@@ -304,7 +304,9 @@ Global___Probed: _TypeAlias = Probed  # noqa: Y015
 
 @_typing.final
 class GetEvents(_message.Message):
-    """What the health nodes keep of elections and verdicts; asked of a head, or by it of them."""
+    """Requests the elections and verdicts that the health nodes have stored. A client sends it to a
+    head, which forwards it to the health nodes.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -326,10 +328,10 @@ class Events(_message.Message):
     EVENTS_FIELD_NUMBER: _builtins.int
     INCOMPLETE_FIELD_NUMBER: _builtins.int
     incomplete: _builtins.bool
-    """not every health node was heard: there may be more"""
+    """a health node did not respond, so events may be missing"""
     @_builtins.property
     def events(self) -> _containers.RepeatedCompositeFieldContainer[Global___Event]:
-        """the oldest first"""
+        """oldest first"""
 
     def __init__(
         self,

@@ -20,7 +20,7 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Change(_message.Message):
-    """What was done to files, folders and the grid, by whom; filegrid/head/state/audit_log.py keeps it."""
+    """The audit log: changes to files, folders and the grid. See filegrid/head/state/audit_log.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -38,32 +38,32 @@ class Change(_message.Message):
     FOLDER_FIELD_NUMBER: _builtins.int
     SOURCE_FOLDER_FIELD_NUMBER: _builtins.int
     number: _builtins.int
-    """one more than that of the change before"""
+    """consecutive sequence number"""
     kind: _builtins.str
-    """one of FILE_KINDS there, or the command by which the grid was changed"""
+    """one of FILE_KINDS in audit_log.py, or the name of an administrative command"""
     path: _builtins.str
     source: _builtins.str
-    """where it was, of what was moved"""
+    """the previous path, for a move"""
     is_folder: _builtins.bool
-    """with all below it, where it was moved, removed or restored"""
+    """a move, removal or restore of a folder includes its subtree"""
     version: _builtins.int
-    """of the file or folder"""
+    """the version of the file or folder"""
     at_ms: _builtins.int
-    """since 1970, by the clock of the head that led"""
+    """Unix time, by the clock of the leader at the time"""
     who: _builtins.str
-    """the name of a certificate or a key; empty: the grid itself"""
+    """the name of a certificate or access key; empty for the grid itself"""
     host: _builtins.str
-    """from where"""
+    """the host that sent the request"""
     text: _builtins.str
-    """what else there is to say"""
+    """further details"""
     node: _builtins.int
-    """Whoever may read one of these may know of it:
-    the folder itself, where it is one
+    """A client that may read any of these folders may see the change:
+    the folder itself, if the path is a folder
     """
     folder: _builtins.int
-    """in which the path is"""
+    """the parent folder of `path`"""
     source_folder: _builtins.int
-    """in which the source was"""
+    """the parent folder of `source`"""
     def __init__(
         self,
         *,
@@ -91,7 +91,7 @@ Global___Change: _TypeAlias = Change  # noqa: Y015
 
 @_typing.final
 class GetHistory(_message.Message):
-    """To the leader: what came after a change, as far as it can be looked through at once."""
+    """Asks the leader for the changes after a given one. Each request scans a limited number."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -102,17 +102,17 @@ class GetHistory(_message.Message):
     WITH_GRID_FIELD_NUMBER: _builtins.int
     WAIT_MS_FIELD_NUMBER: _builtins.int
     path: _builtins.str
-    """of this, and of all below it; empty: of everything"""
+    """only this path and its subtree; empty for everything"""
     after: _builtins.int
-    """a number; missing: from now on"""
+    """a change number; if unset, start from now"""
     as_kept: _builtins.bool
-    """also where some of it is not kept any more"""
+    """succeed even if some of the history has expired"""
     who: _builtins.str
-    """not empty: only what this one did"""
+    """if not empty, only changes by this principal"""
     with_grid: _builtins.bool
-    """also what operators did to the grid"""
+    """include administrative changes to the grid"""
     wait_ms: _builtins.int
-    """answer only once there is something, or after so long"""
+    """long poll: wait up to this long for a change"""
     def __init__(
         self,
         *,
@@ -141,12 +141,12 @@ class History(_message.Message):
     AFTER_FIELD_NUMBER: _builtins.int
     MORE_FIELD_NUMBER: _builtins.int
     after: _builtins.int
-    """where to go on from"""
+    """the cursor for the next request"""
     more: _builtins.bool
-    """there is more to look through: ask again at once"""
+    """more changes remain to be scanned, so ask again at once"""
     @_builtins.property
     def changes(self) -> _containers.RepeatedCompositeFieldContainer[Global___Change]:
-        """in order"""
+        """oldest first"""
 
     def __init__(
         self,

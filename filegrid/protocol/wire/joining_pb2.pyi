@@ -20,10 +20,10 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Delegate(_message.Message):
-    """How machines come to certificates: filegrid/net/pki/invitation.py has what an invitation is.
-    Certificates are X.509, in DER; public keys are compressed points of P-256.
+    """Enrolment: how machines obtain certificates. filegrid/net/pki/invitation.py describes
+    invitations. Certificates are X.509 in DER, and public keys are compressed P-256 points.
 
-    To the leader, from an operator, and a command of the log: from now on heads may sign.
+    Operator request and log command: install an intermediate CA, so that the heads can sign.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -32,11 +32,11 @@ class Delegate(_message.Message):
     CERTIFICATE_FIELD_NUMBER: _builtins.int
     KEY_FIELD_NUMBER: _builtins.int
     authority: _builtins.bytes
-    """the certificate of the operators' authority"""
+    """the root CA certificate"""
     certificate: _builtins.bytes
-    """which that authority gave to the grid"""
+    """the intermediate CA certificate, signed by the root"""
     key: _builtins.bytes
-    """of this certificate; private, PKCS #8"""
+    """the intermediate CA's private key, in PKCS #8"""
     def __init__(
         self,
         *,
@@ -54,7 +54,7 @@ Global___Delegate: _TypeAlias = Delegate  # noqa: Y015
 
 @_typing.final
 class Invite(_message.Message):
-    """To the leader, from an operator."""
+    """Operator request to the leader: create an invitation."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -66,7 +66,7 @@ class Invite(_message.Message):
     name: _builtins.str
     lasts_ms: _builtins.int
     public_key: _builtins.bytes
-    """of the invitation; whoever has its private key may join"""
+    """the invitation's key; the holder of the private key may join"""
     def __init__(
         self,
         *,
@@ -92,7 +92,7 @@ class Invited(_message.Message):
     AUTHORITY_FIELD_NUMBER: _builtins.int
     HEADS_FIELD_NUMBER: _builtins.int
     certificate: _builtins.bytes
-    """of the invitation; empty where no authority was delegated to the grid"""
+    """the invitation's certificate; empty if the grid has no intermediate CA"""
     delegate: _builtins.bytes
     authority: _builtins.bytes
     @_builtins.property
@@ -115,16 +115,16 @@ Global___Invited: _TypeAlias = Invited  # noqa: Y015
 
 @_typing.final
 class Enroll(_message.Message):
-    """To the leader, with an invitation's certificate."""
+    """Requests a certificate from the leader. The caller authenticates with an invitation."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     PUBLIC_KEY_FIELD_NUMBER: _builtins.int
     ADDRESS_FIELD_NUMBER: _builtins.int
     public_key: _builtins.bytes
-    """of the new node or user"""
+    """the key of the new node or user"""
     address: _builtins.str
-    """HOST:PORT where others reach it; of a head, which gets a vote there"""
+    """the node's HOST:PORT; a head becomes a voter at this address"""
     def __init__(
         self,
         *,
@@ -175,10 +175,10 @@ class Enrolled(_message.Message):
     name: _builtins.str
     authority: _builtins.bytes
     wall_ms: _builtins.int
-    """what time it is"""
+    """the leader's wall clock"""
     @_builtins.property
     def certificates(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """the new one, and the one that it was signed with"""
+        """the new certificate, followed by its issuer's"""
 
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
@@ -188,7 +188,7 @@ class Enrolled(_message.Message):
 
     @_builtins.property
     def settings(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """by section.key: those that differ from what all releases have"""
+        """By section.key; only those that differ from the defaults of all releases."""
 
     def __init__(
         self,
@@ -212,17 +212,17 @@ Global___Enrolled: _TypeAlias = Enrolled  # noqa: Y015
 
 @_typing.final
 class Renew(_message.Message):
-    """To the leader, from whoever has a certificate that ends."""
+    """Asks the leader to renew a certificate that is about to expire."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     PUBLIC_KEY_FIELD_NUMBER: _builtins.int
     public_key: _builtins.bytes
-    """of the next one"""
+    """the key for the new certificate"""
     @_builtins.property
     def certificates(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """as in Enrolled"""
+        """the current chain; see Enrolled"""
 
     def __init__(
         self,
@@ -245,7 +245,7 @@ class Renewed(_message.Message):
     CERTIFICATES_FIELD_NUMBER: _builtins.int
     @_builtins.property
     def certificates(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """as in Enrolled"""
+        """the new chain; see Enrolled"""
 
     def __init__(
         self,
@@ -262,7 +262,7 @@ Global___Renewed: _TypeAlias = Renewed  # noqa: Y015
 
 @_typing.final
 class Expect(_message.Message):
-    """A command of the log: who may come."""
+    """Log command: record an invitation."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -292,7 +292,7 @@ Global___Expect: _TypeAlias = Expect  # noqa: Y015
 
 @_typing.final
 class Welcome(_message.Message):
-    """A command of the log: somebody came."""
+    """Log command: record that an invitation was used."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -303,7 +303,7 @@ class Welcome(_message.Message):
     invitation: _builtins.bytes
     public_key: _builtins.bytes
     role: _builtins.str
-    """for the history of changes, as the name"""
+    """role and name are for the audit log"""
     name: _builtins.str
     def __init__(
         self,
@@ -323,9 +323,7 @@ Global___Welcome: _TypeAlias = Welcome  # noqa: Y015
 
 @_typing.final
 class Token(_message.Message):
-    """What an invitation's text holds. Its certificates are made again of this, and only what cannot be
-    known of them travels.
-    """
+    """The contents of an invitation's text: only the fields needed to rebuild its certificates."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -346,15 +344,15 @@ class Token(_message.Message):
     delegate: _builtins.bytes
     """public key"""
     delegate_from: _builtins.int
-    """in seconds since 1970"""
+    """Unix time in seconds"""
     delegate_until: _builtins.int
     delegate_signature: _builtins.bytes
     key: _builtins.bytes
-    """of the invitation's own certificate: the secret number"""
+    """the private scalar of the invitation's key"""
     until: _builtins.int
     signature: _builtins.bytes
     role: _builtins.str
-    """of whoever joins"""
+    """the role of the joining node or user"""
     @_builtins.property
     def heads(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
     def __init__(

@@ -32,25 +32,25 @@ class _StandingEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Standing.Val
     DESCRIPTOR: _descriptor.EnumDescriptor
     STANDING_SERVING: _Standing.ValueType  # 0
     STANDING_DRAINING: _Standing.ValueType  # 1
-    """it gets no new chunks, and what it holds is made elsewhere first"""
+    """it gets no new chunks, and its chunks are being re-replicated"""
     STANDING_DRAINED: _Standing.ValueType  # 2
-    """all of it is elsewhere"""
+    """all its chunks have enough replicas elsewhere"""
 
 class Standing(_Standing, metaclass=_StandingEnumTypeWrapper):
-    """Whether a chunk server is to keep what it holds."""
+    """The drain state of a chunk server."""
 
 STANDING_SERVING: Standing.ValueType  # 0
 STANDING_DRAINING: Standing.ValueType  # 1
-"""it gets no new chunks, and what it holds is made elsewhere first"""
+"""it gets no new chunks, and its chunks are being re-replicated"""
 STANDING_DRAINED: Standing.ValueType  # 2
-"""all of it is elsewhere"""
+"""all its chunks have enough replicas elsewhere"""
 Global___Standing: _TypeAlias = Standing  # noqa: Y015
 
 @_typing.final
 class Voter(_message.Message):
     """Entries of the heads' log.
 
-    A head that has a vote: its name, and the incarnation of its data folder.
+    A voting head: its name and the incarnation of its data folder.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -83,7 +83,7 @@ class CreateGrid(_message.Message):
     grid_id: _builtins.str
     lineage: _builtins.int
     founding: _builtins.bytes
-    """random: two grids that were made under one id are told apart"""
+    """random, to distinguish two grids created with the same id"""
     def __init__(
         self,
         *,
@@ -101,7 +101,7 @@ Global___CreateGrid: _TypeAlias = CreateGrid  # noqa: Y015
 
 @_typing.final
 class Configure(_message.Message):
-    """The heads that vote, from here on in the log. It differs from the one before by one voter."""
+    """The voters from this log position on. The set differs from the previous one by one voter."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -123,7 +123,7 @@ Global___Configure: _TypeAlias = Configure  # noqa: Y015
 
 @_typing.final
 class Barrier(_message.Message):
-    """The first entry of every epoch: nothing is served before it is committed."""
+    """The first entry of every epoch. The leader serves no requests until it is committed."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -152,7 +152,7 @@ class KeepSessions(_message.Message):
     def sessions(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]: ...
     @_builtins.property
     def ended_below(self) -> _containers.RepeatedScalarFieldContainer[_builtins.int]:
-        """as in filegrid.wire.KeepSession; of each session, or of none"""
+        """one per session, or empty; see filegrid.wire.KeepSession"""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ Global___KeepSessions: _TypeAlias = KeepSessions  # noqa: Y015
 
 @_typing.final
 class ExpireSessions(_message.Message):
-    """Ends sessions, each only if its lease has run out by the entry's log time."""
+    """Ends each session whose lease has expired by the entry's log time."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -200,7 +200,7 @@ class RegisterServer(_message.Message):
     ADDRESS_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     incarnation: _builtins.bytes
-    """made with the server's data folder"""
+    """generated with the server's data folder"""
     rack: _builtins.str
     address: _builtins.str
     def __init__(
@@ -244,7 +244,7 @@ Global___SetStanding: _TypeAlias = SetStanding  # noqa: Y015
 
 @_typing.final
 class PurgeTrash(_message.Message):
-    """Takes what is due out of the trash, at most `limit` nodes and chunks at once."""
+    """Purges expired trash, at most `limit` nodes and chunks at a time."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -252,7 +252,7 @@ class PurgeTrash(_message.Message):
     EARLY_FIELD_NUMBER: _builtins.int
     limit: _builtins.int
     early: _builtins.bool
-    """the oldest too, whose time has not come: disks are full"""
+    """also purge the oldest unexpired entries, because disks are full"""
     def __init__(
         self,
         *,
@@ -269,7 +269,7 @@ Global___PurgeTrash: _TypeAlias = PurgeTrash  # noqa: Y015
 
 @_typing.final
 class ForgetReleased(_message.Message):
-    """The collector saw that no server holds these any more."""
+    """Garbage collection has confirmed that no server holds these chunks any more."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -291,7 +291,7 @@ Global___ForgetReleased: _TypeAlias = ForgetReleased  # noqa: Y015
 
 @_typing.final
 class ApplyPolicies(_message.Message):
-    """Has the next files follow the policies of their folders, at most `limit` nodes at once."""
+    """Applies folder policies to the next existing files, at most `limit` nodes at a time."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -312,8 +312,8 @@ Global___ApplyPolicies: _TypeAlias = ApplyPolicies  # noqa: Y015
 
 @_typing.final
 class KeepBackup(_message.Message):
-    """A backup of the metadata, in chunks like a file. It gets no path, and the oldest of those that
-    are kept go, so that `most` stay.
+    """Records a metadata backup, which is stored in chunks like a file but has no path. The oldest
+    backups are dropped so that at most `most` remain.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -339,7 +339,7 @@ Global___KeepBackup: _TypeAlias = KeepBackup  # noqa: Y015
 
 @_typing.final
 class MakeWhole(_message.Message):
-    """A chunk that was made of parts is one now, in every content that has it."""
+    """Replaces a chunk's extents with one merged chunk, in every content that references them."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -347,9 +347,9 @@ class MakeWhole(_message.Message):
     INDEX_FIELD_NUMBER: _builtins.int
     CHUNK_FIELD_NUMBER: _builtins.int
     last_part: _builtins.bytes
-    """by which those contents are found"""
+    """the last extent, by which those contents are found"""
     index: _builtins.int
-    """which of their chunks it is"""
+    """the chunk's index in those contents"""
     @_builtins.property
     def chunk(self) -> _values_pb2.ChunkRef: ...
     def __init__(
@@ -369,7 +369,7 @@ Global___MakeWhole: _TypeAlias = MakeWhole  # noqa: Y015
 
 @_typing.final
 class Settle(_message.Message):
-    """Contents that came with their names are on chunk servers now."""
+    """Records that inline data has been flushed to chunk servers."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -382,7 +382,7 @@ class Settle(_message.Message):
         CHUNK_FIELD_NUMBER: _builtins.int
         content_id: _builtins.bytes
         position: _builtins.int
-        """which of its chunks"""
+        """the chunk's index in the content"""
         @_builtins.property
         def chunk(self) -> _values_pb2.ChunkRef: ...
         def __init__(
@@ -401,7 +401,7 @@ class Settle(_message.Message):
     SETTLED_FIELD_NUMBER: _builtins.int
     REPLICATION_FIELD_NUMBER: _builtins.int
     replication: _builtins.int
-    """of all of them"""
+    """applies to all of these chunks"""
     @_builtins.property
     def settled(self) -> _containers.RepeatedCompositeFieldContainer[Global___Settle.Settled]: ...
     def __init__(
@@ -420,13 +420,15 @@ Global___Settle: _TypeAlias = Settle  # noqa: Y015
 
 @_typing.final
 class BeginTicketPeriod(_message.Message):
-    """Ends the tickets of the period before the last one; see filegrid/auth/tickets.py."""
+    """Starts a new ticket period, which expires the tickets of the period before the last one; see
+    filegrid/auth/tickets.py.
+    """
 
     DESCRIPTOR: _descriptor.Descriptor
 
     SECRET_FIELD_NUMBER: _builtins.int
     secret: _builtins.bytes
-    """random; where it is time for another one"""
+    """a new random secret, if it is time to rotate"""
     def __init__(
         self,
         *,
@@ -442,7 +444,7 @@ Global___BeginTicketPeriod: _TypeAlias = BeginTicketPeriod  # noqa: Y015
 
 @_typing.final
 class Note(_message.Message):
-    """What came to pass, for people to read."""
+    """Records events in the event log."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -464,7 +466,7 @@ Global___Note: _TypeAlias = Note  # noqa: Y015
 
 @_typing.final
 class RaiseLevel(_message.Message):
-    """From here on the log may carry what belongs to this level; see filegrid/levels.py."""
+    """Raises the log's feature level from this position on; see filegrid/levels.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -472,7 +474,7 @@ class RaiseLevel(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     level: _builtins.int
     release: _builtins.str
-    """the first that knows it"""
+    """the first release that supports the level"""
     def __init__(
         self,
         *,
@@ -489,7 +491,7 @@ Global___RaiseLevel: _TypeAlias = RaiseLevel  # noqa: Y015
 
 @_typing.final
 class Asker(_message.Message):
-    """On whose behalf a command is in the log; nobody's where a head had the idea."""
+    """The principal that requested a command. It is empty for commands that a head issues itself."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -497,11 +499,11 @@ class Asker(_message.Message):
     HOST_FIELD_NUMBER: _builtins.int
     IS_OPERATOR_FIELD_NUMBER: _builtins.int
     name: _builtins.str
-    """of a certificate or a key"""
+    """the name of a certificate or access key"""
     host: _builtins.str
-    """from where"""
+    """the host that sent the request"""
     is_operator: _builtins.bool
-    """by the role of the certificate"""
+    """whether the certificate has the operator role"""
     def __init__(
         self,
         *,
@@ -570,15 +572,15 @@ class Command(_message.Message):
     REMOVE_SHARE_FIELD_NUMBER: _builtins.int
     SETTLE_FIELD_NUMBER: _builtins.int
     log_time_ms: _builtins.int
-    """see "log time": advances by elapsed monotonic time only"""
+    """log time, which advances only by elapsed monotonic time"""
     wall_ms: _builtins.int
-    """becomes mtime"""
+    """becomes the mtime"""
     client: _builtins.str
-    """the name in the certificate of who asked"""
+    """the name in the requester's certificate"""
     trash_ms: _builtins.int
-    """how long what this takes out of the tree stays in the trash; 0: not at all"""
+    """how long anything that this removes stays in the trash; 0 skips the trash"""
     replication: _builtins.int
-    """of files whose folders say nothing and whose writers ask for nothing"""
+    """the default for files whose folders and writers specify none"""
     @_builtins.property
     def once(self) -> _values_pb2.Once: ...
     @_builtins.property
@@ -755,7 +757,7 @@ Global___Entry: _TypeAlias = Entry  # noqa: Y015
 
 @_typing.final
 class Outcome(_message.Message):
-    """What applying a command came to; kept with the session so that a retry gets the same answer."""
+    """The result of a command. It is stored with the session so that a retry gets the same response."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -771,9 +773,9 @@ class Outcome(_message.Message):
     session: _builtins.int
     """open_session"""
     count: _builtins.int
-    """everything else: how many rows were touched"""
+    """all other commands: the number of rows affected"""
     wants_more: _builtins.bool
-    """the new version wants more replicas than the one whose chunks it has"""
+    """the new version needs more replicas than the one whose chunks it shares"""
     @_builtins.property
     def fault(self) -> _values_pb2.Fault: ...
     @_builtins.property
@@ -782,19 +784,19 @@ class Outcome(_message.Message):
 
     @_builtins.property
     def released(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """chunks that this command took out of the namespace"""
+        """chunks that this command left unreferenced"""
 
     @_builtins.property
     def published(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """chunks that this command brought into it"""
+        """chunks that this command added to the namespace"""
 
     @_builtins.property
     def resized(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """contents that want another number of replicas now"""
+        """contents whose target replica count changed"""
 
     @_builtins.property
     def less_wanted(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """chunks that a content with more replicas names no more"""
+        """Chunks no longer referenced by a content with higher replication."""
 
     def __init__(
         self,

@@ -20,9 +20,9 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class AppendEntries(_message.Message):
-    """How the leading head's log reaches the others.
+    """Replication of the leader's log to the other heads.
 
-    The entries that follow prev_index in the leader's log; none, to tell commit_index alone.
+    The entries that follow prev_index in the leader's log. With none, it only updates commit_index.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -35,19 +35,19 @@ class AppendEntries(_message.Message):
     FOUNDING_FIELD_NUMBER: _builtins.int
     HELD_INDEX_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
-    """in which the sender leads"""
+    """the leader's epoch"""
     prev_index: _builtins.int
     prev_epoch: _builtins.int
-    """of the entry at prev_index"""
+    """the epoch of the entry at prev_index"""
     commit_index: _builtins.int
-    """up to here nothing can be lost any more"""
+    """entries up to this index are committed"""
     founding: _builtins.bytes
-    """of the sender's grid; empty before it is known"""
+    """identifies the sender's grid; empty until it is known"""
     held_index: _builtins.int
-    """committed, and on the sender's own stable storage"""
+    """committed, and durable on the sender's own disk"""
     @_builtins.property
     def entries(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """each an Entry, as it is in the log"""
+        """serialized Entry messages, as stored in the log"""
 
     def __init__(
         self,
@@ -78,15 +78,15 @@ class Appended(_message.Message):
     LACKS_ROOM_FIELD_NUMBER: _builtins.int
     CERTIFICATE_EXPIRES_MS_FIELD_NUMBER: _builtins.int
     accepted: _builtins.bool
-    """all of it is on stable storage, and so is the log before it"""
+    """the entries and the log before them are durable"""
     last_index: _builtins.int
-    """accepted: of the last entry named; else: where to try again, at most"""
+    """If accepted, the last index sent; otherwise the highest index to retry from."""
     obeyed: _builtins.bool
-    """false: the receiver does not follow the sender in this epoch"""
+    """false if the receiver does not follow the sender in this epoch"""
     lacks_room: _builtins.bool
     """the receiver's disk is nearly full"""
     certificate_expires_ms: _builtins.int
-    """the receiver's; since 1970"""
+    """Unix time at which the receiver's certificate expires"""
     def __init__(
         self,
         *,
@@ -106,7 +106,7 @@ Global___Appended: _TypeAlias = Appended  # noqa: Y015
 
 @_typing.final
 class InstallState(_message.Message):
-    """A piece of the whole state, for a head whose log ends before the leader's begins."""
+    """A piece of a state snapshot, for a head whose log ends before the leader's log begins."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -119,15 +119,15 @@ class InstallState(_message.Message):
     DIGEST_FIELD_NUMBER: _builtins.int
     epoch: _builtins.int
     index: _builtins.int
-    """of the last entry in the state"""
+    """the index of the last entry in the snapshot"""
     entry_epoch: _builtins.int
-    """and its epoch"""
+    """the epoch of that entry"""
     offset: _builtins.int
-    """of this piece"""
+    """the offset of this piece"""
     data: _builtins.bytes
     last: _builtins.bool
     digest: _builtins.bytes
-    """with the last piece: BLAKE3 of the whole"""
+    """in the last piece: the BLAKE3 digest of the whole snapshot"""
     def __init__(
         self,
         *,
@@ -149,7 +149,7 @@ Global___InstallState: _TypeAlias = InstallState  # noqa: Y015
 
 @_typing.final
 class HearServers(_message.Message):
-    """From the leader: which chunk servers answer this head now?"""
+    """Sent by the leader to ask which chunk servers a head can currently reach."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -186,7 +186,7 @@ Global___ServersHeard: _TypeAlias = ServersHeard  # noqa: Y015
 
 @_typing.final
 class HandOver(_message.Message):
-    """To the leader, from an operator: let this head lead."""
+    """Operator request to the leader: hand leadership over to this head."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -207,7 +207,7 @@ Global___HandOver: _TypeAlias = HandOver  # noqa: Y015
 
 @_typing.final
 class SnapshotValue(_message.Message):
-    """Rows of one table of the state; see filegrid/head/state/snapshot.py."""
+    """The rows of one table in a state snapshot; see filegrid/head/state/snapshot.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -264,8 +264,8 @@ class SnapshotPage(_message.Message):
     RELEASE_FIELD_NUMBER: _builtins.int
     table: _builtins.str
     level: _builtins.int
-    """Of the first page alone, which has no table: the state's level, if that is above 1, and the
-    first release that knows it.
+    """Only in the first page, which has no table: the state's feature level, if it is above 1, and
+    the first release that supports it.
     """
     release: _builtins.str
     @_builtins.property

@@ -20,8 +20,8 @@ DESCRIPTOR: _descriptor.FileDescriptor
 
 @_typing.final
 class Spent(_message.Message):
-    """Where the time of one request went at one node. Parts may overlap: a chunk is written while more
-    of it comes.
+    """The timing breakdown of one request on one node. Parts may overlap, for example if a chunk is
+    written while it is still being received.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -48,7 +48,7 @@ class Spent(_message.Message):
 
     @_typing.final
     class Asked(_message.Message):
-        """Calls of one kind that were made to one node for the request."""
+        """The calls of one kind that were made to one node for this request."""
 
         DESCRIPTOR: _descriptor.Descriptor
 
@@ -62,11 +62,11 @@ class Spent(_message.Message):
         call: _builtins.str
         times: _builtins.int
         microseconds: _builtins.int
-        """of all"""
+        """the total of all these calls"""
         slowest_microseconds: _builtins.int
         @_builtins.property
         def slowest(self) -> Global___Spent:
-            """as that node says; absent where it did not"""
+            """that node's own breakdown, if it sent one"""
 
         def __init__(
             self,
@@ -88,7 +88,7 @@ class Spent(_message.Message):
     PARTS_FIELD_NUMBER: _builtins.int
     ASKED_FIELD_NUMBER: _builtins.int
     microseconds: _builtins.int
-    """from its receipt to its answer"""
+    """from receiving the request to sending the response"""
     @_builtins.property
     def parts(self) -> _containers.RepeatedCompositeFieldContainer[Global___Spent.Part]: ...
     @_builtins.property

@@ -122,17 +122,17 @@ class _Spread:
 class _SpreadEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Spread.ValueType], _builtins.type):
     DESCRIPTOR: _descriptor.EnumDescriptor
     SPREAD_RACK: _Spread.ValueType  # 0
-    """over racks first, then over servers"""
+    """across racks first, then across servers"""
     SPREAD_HOST: _Spread.ValueType  # 1
-    """over servers, whatever their racks"""
+    """across servers, ignoring racks"""
 
 class Spread(_Spread, metaclass=_SpreadEnumTypeWrapper):
     """How the replicas of a chunk are spread over servers."""
 
 SPREAD_RACK: Spread.ValueType  # 0
-"""over racks first, then over servers"""
+"""across racks first, then across servers"""
 SPREAD_HOST: Spread.ValueType  # 1
-"""over servers, whatever their racks"""
+"""across servers, ignoring racks"""
 Global___Spread: _TypeAlias = Spread  # noqa: Y015
 
 class _Right:
@@ -144,27 +144,27 @@ class _RightEnumTypeWrapper(_enum_type_wrapper._EnumTypeWrapper[_Right.ValueType
     RIGHT_NONE: _Right.ValueType  # 0
     RIGHT_READ: _Right.ValueType  # 1
     RIGHT_ADD: _Right.ValueType  # 2
-    """new files and folders; nothing that is there is changed"""
+    """create files and folders, but not change existing ones"""
     RIGHT_CHANGE: _Right.ValueType  # 3
     RIGHT_MANAGE: _Right.ValueType  # 4
-    """say who may do what"""
+    """change grants"""
 
 class Right(_Right, metaclass=_RightEnumTypeWrapper):
-    """What somebody may do in a folder and all below it; each includes those before it."""
+    """A permission on a folder and its subtree. Each includes the preceding ones."""
 
 RIGHT_NONE: Right.ValueType  # 0
 RIGHT_READ: Right.ValueType  # 1
 RIGHT_ADD: Right.ValueType  # 2
-"""new files and folders; nothing that is there is changed"""
+"""create files and folders, but not change existing ones"""
 RIGHT_CHANGE: Right.ValueType  # 3
 RIGHT_MANAGE: Right.ValueType  # 4
-"""say who may do what"""
+"""change grants"""
 Global___Right: _TypeAlias = Right  # noqa: Y015
 
 @_typing.final
 class ChunkRef(_message.Message):
-    """A chunk id and a content id are 16 bytes: the session that made them (8 bytes,
-    big-endian) and a number unique within that session (8 bytes, big-endian).
+    """A chunk id or content id is 16 bytes: the session that created it and a number unique within that
+    session, each 8 bytes and big-endian.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -193,7 +193,7 @@ Global___ChunkRef: _TypeAlias = ChunkRef  # noqa: Y015
 
 @_typing.final
 class Once(_message.Message):
-    """Identifies one change asked for by one client, so that a retry is applied once."""
+    """The idempotency key of one client's change, so that a retried change is applied only once."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -203,7 +203,7 @@ class Once(_message.Message):
     session: _builtins.int
     sequence: _builtins.int
     answered_below: _builtins.int
-    """results of lower sequences are not asked for again"""
+    """the client will not retry lower sequence numbers"""
     def __init__(
         self,
         *,
@@ -221,7 +221,7 @@ Global___Once: _TypeAlias = Once  # noqa: Y015
 
 @_typing.final
 class Attributes(_message.Message):
-    """What the owner of a file or folder says of it. All of it may be missing."""
+    """The user-defined attributes of a file or folder. All are optional."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -253,19 +253,19 @@ class Attributes(_message.Message):
     MD5_FIELD_NUMBER: _builtins.int
     CHANGED_NS_FIELD_NUMBER: _builtins.int
     mode: _builtins.int
-    """permission bits: nine of them"""
+    """the nine permission bits"""
     modified_ns: _builtins.int
-    """since 1970"""
+    """Unix time"""
     link: _builtins.bytes
-    """of a symbolic link, which is a file without contents: its target"""
+    """the target of a symbolic link, which is a file without contents"""
     content_type: _builtins.str
     md5: _builtins.bytes
-    """of the contents, where somebody had it"""
+    """the MD5 of the contents, if the writer supplied it"""
     changed_ns: _builtins.int
-    """since 1970: contents or attributes; a mount's ctime"""
+    """Unix time of the last change to contents or attributes; a mount's ctime."""
     @_builtins.property
     def metadata(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
-        """of at most 8 KiB"""
+        """at most 8 KiB"""
 
     def __init__(
         self,
@@ -299,7 +299,7 @@ Global___Attributes: _TypeAlias = Attributes  # noqa: Y015
 
 @_typing.final
 class Node(_message.Message):
-    """A file or a folder as the namespace knows it."""
+    """A file or folder in the namespace."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -318,7 +318,7 @@ class Node(_message.Message):
     kind: Global___NodeKind.ValueType
     size: _builtins.int
     mtime_ms: _builtins.int
-    """wall clock of the leading head; information, never used for expiry"""
+    """the leader's wall clock; informational, never used for expiry"""
     replication: _builtins.int
     digest: _builtins.bytes
     version: _builtins.int
@@ -352,7 +352,7 @@ Global___Node: _TypeAlias = Node  # noqa: Y015
 
 @_typing.final
 class TicketKeys(_message.Message):
-    """What the tickets of chunk servers are made and checked with; see filegrid/auth/tickets.py."""
+    """The keys that sign and verify chunk tickets; see filegrid/auth/tickets.py."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -364,7 +364,7 @@ class TicketKeys(_message.Message):
     """the number of the last secret"""
     @_builtins.property
     def secrets(self) -> _containers.RepeatedScalarFieldContainer[_builtins.bytes]:
-        """those before it first"""
+        """oldest first"""
 
     def __init__(
         self,
@@ -396,14 +396,14 @@ class Fault(_message.Message):
     what: _builtins.str
     """what happened"""
     subject: _builtins.str
-    """to which path, chunk or node"""
+    """the path, chunk or node concerned"""
     advice: _builtins.str
     """what to do next"""
     retry_after_ms: _builtins.int
     leader: _builtins.str
-    """with NOT_LEADER: the address of the leading head, where it is known"""
+    """with NOT_LEADER: the leader's address, if known"""
     latest: _builtins.int
-    """with HISTORY_GONE: the number of the last change"""
+    """with HISTORY_GONE: the number of the latest change"""
     def __init__(
         self,
         *,
@@ -425,7 +425,7 @@ Global___Fault: _TypeAlias = Fault  # noqa: Y015
 
 @_typing.final
 class OpenSession(_message.Message):
-    """Changes of the namespace. Each is a request of a client and, once committed, an entry of the log."""
+    """Namespace changes. Each is a client request and, once committed, a log entry."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -466,7 +466,7 @@ class MakeFolder(_message.Message):
     parents: _builtins.bool
     @_builtins.property
     def attributes(self) -> Global___Attributes:
-        """of the last folder of the path, where it is made"""
+        """for the last folder of the path, if it is created"""
 
     def __init__(
         self,
@@ -485,7 +485,7 @@ Global___MakeFolder: _TypeAlias = MakeFolder  # noqa: Y015
 
 @_typing.final
 class SetAttributes(_message.Message):
-    """Instead of all that a file or folder has. A link stays one, to the same target."""
+    """Replaces all attributes of a file or folder. A symbolic link keeps its target."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -494,7 +494,7 @@ class SetAttributes(_message.Message):
     BASE_VERSION_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     base_version: _builtins.int
-    """not 0: refuse unless the path has this version"""
+    """if not 0, fail unless the path has this version"""
     @_builtins.property
     def attributes(self) -> Global___Attributes: ...
     def __init__(
@@ -542,7 +542,7 @@ Global___StageChunks: _TypeAlias = StageChunks  # noqa: Y015
 
 @_typing.final
 class AddHead(_message.Message):
-    """To the leader, from an operator; then an entry of the log. This head is to have a vote."""
+    """Operator request and log command: add a head as a voter."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -567,7 +567,7 @@ Global___AddHead: _TypeAlias = AddHead  # noqa: Y015
 
 @_typing.final
 class RemoveHead(_message.Message):
-    """Likewise: this head is to have none."""
+    """Operator request and log command: remove a head as a voter."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -616,49 +616,49 @@ class Publish(_message.Message):
     path: _builtins.str
     content_id: _builtins.bytes
     first_index: _builtins.int
-    """chunks below it were staged"""
+    """the chunks before this index were staged"""
     size: _builtins.int
     digest: _builtins.bytes
     replication: _builtins.int
-    """0: as the folder's policy says, or else the grid's setting"""
+    """0: use the folder's policy, or else the grid's default"""
     chunk_bytes: _builtins.int
     replace: _builtins.bool
-    """false: refuse where the path exists"""
+    """if false, fail if the path exists"""
     base_version: _builtins.int
-    """not 0: refuse unless the path has this version (append)"""
+    """if not 0, fail unless the path has this version (append)"""
     inherited_chunks: _builtins.int
-    """append: the first so many chunks of the base version are kept"""
+    """append: the number of leading chunks kept from the base version"""
     kept_bytes: _builtins.int
-    """An append may also keep the beginning of the chunk after those. The new one is made of parts then:
-    of the base version's chunk; a multiple of 64 KiB
+    """An append may also keep the start of the next chunk. The new chunk then consists of extents:
+    bytes kept from the base version's chunk; a multiple of 64 KiB
     """
     whole_digest: _builtins.bytes
-    """of the new chunk, as if it were one"""
+    """the digest that the new chunk would have as a whole"""
     continues: _builtins.bool
-    """all of the base version is in this one, so it need not be kept"""
+    """this version contains the whole base version, which need not be kept"""
     if_version: _builtins.int
-    """not 0: replace the path only if it has this version"""
+    """if not 0, replace the path only if it has this version"""
     data: _builtins.bytes
-    """A short file may come with its contents, instead of chunks; see filegrid/head/state/inline.py."""
+    """A small file may carry inline data instead of chunks; see filegrid/head/state/inline.py."""
     most_replicas: _builtins.int
-    """said by the leader: with more, as the file may want, it is refused"""
+    """Set by the leader: reject the inline data if the file needs more replicas than this."""
     data_digest: _builtins.bytes
-    """likewise; of the chunk that they are"""
+    """set by the leader: the digest of the inline data as a chunk"""
     passing: _builtins.bool
-    """the version before was its writer's as well, and need not be kept"""
+    """The previous version is the same writer's intermediate one, and need not be kept."""
     completes: _builtins.str
-    """as in CopyFile"""
+    """see CopyFile"""
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChunkRef]: ...
     @_builtins.property
     def added(self) -> Global___ChunkRef:
-        """the part behind them, in which the rest of that chunk is repeated"""
+        """the next extent, which repeats the rest of that chunk"""
 
     @_builtins.property
     def attributes(self) -> Global___Attributes: ...
     @_builtins.property
     def changed(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChangedChunk]:
-        """instead of inherited ones, in order"""
+        """chunks that replace inherited ones, in order"""
 
     def __init__(
         self,
@@ -731,9 +731,9 @@ class Rename(_message.Message):
     target: _builtins.str
     replace: _builtins.bool
     if_version: _builtins.int
-    """not 0: refuse unless the source has this version"""
+    """if not 0, fail unless the source has this version"""
     if_target_version: _builtins.int
-    """not 0: replace the target only if it has this version"""
+    """if not 0, replace the target only if it has this version"""
     def __init__(
         self,
         *,
@@ -766,11 +766,11 @@ class Remove(_message.Message):
     now: _builtins.bool
     """skip the trash"""
     if_version: _builtins.int
-    """not 0: refuse unless the path has this version"""
+    """if not 0, fail unless the path has this version"""
     if_no_file: _builtins.bool
-    """recursive: refuse where there is anything but folders below it"""
+    """with `recursive`: fail if the subtree contains anything but folders"""
     if_plain: _builtins.bool
-    """refuse where a policy, a grant or a link is for this folder"""
+    """fail if the folder has a policy, a grant or a share link"""
     def __init__(
         self,
         *,
@@ -791,8 +791,8 @@ Global___Remove: _TypeAlias = Remove  # noqa: Y015
 
 @_typing.final
 class CopyFile(_message.Message):
-    """A new file of what others hold, one behind the other. It shares their chunks, so that no byte
-    moves; see filegrid/head/state/copies.py for the lengths that allow it.
+    """Creates a file by concatenating others. It shares their chunks, so no data is copied; see
+    filegrid/head/state/copies.py for the lengths that allow this.
     """
 
     DESCRIPTOR: _descriptor.Descriptor
@@ -804,9 +804,9 @@ class CopyFile(_message.Message):
         PATH_FIELD_NUMBER: _builtins.int
         IF_VERSION_FIELD_NUMBER: _builtins.int
         path: _builtins.str
-        """links are followed"""
+        """symbolic links are followed"""
         if_version: _builtins.int
-        """not 0: refuse unless it has this version"""
+        """if not 0, fail unless the source has this version"""
         def __init__(
             self,
             *,
@@ -830,25 +830,25 @@ class CopyFile(_message.Message):
     COMPLETES_FIELD_NUMBER: _builtins.int
     target: _builtins.str
     content_id: _builtins.bytes
-    """of the new file"""
+    """the content id of the new file"""
     replace: _builtins.bool
     if_target_version: _builtins.int
-    """not 0: replace the target only if it has this version"""
+    """if not 0, replace the target only if it has this version"""
     replication: _builtins.int
-    """0: as the target's folder says, or else the grid's setting"""
+    """0: use the target folder's policy, or else the grid's default"""
     completes: _builtins.str
-    """The folder of a multipart upload, which is removed in the same step; see
+    """The folder of a multipart upload, which is removed atomically with this change; see
     filegrid/head/state/multipart.py.
     """
     @_builtins.property
     def sources(self) -> _containers.RepeatedCompositeFieldContainer[Global___CopyFile.Source]: ...
     @_builtins.property
     def attributes(self) -> Global___Attributes:
-        """type and metadata, instead of those of the source"""
+        """content type and metadata that replace the source's"""
 
     @_builtins.property
     def chunks(self) -> _containers.RepeatedCompositeFieldContainer[Global___ChunkRef]:
-        """new ones, behind those of the sources"""
+        """new chunks that follow those of the sources"""
 
     def __init__(
         self,
@@ -873,7 +873,7 @@ Global___CopyFile: _TypeAlias = CopyFile  # noqa: Y015
 
 @_typing.final
 class RestoreTrash(_message.Message):
-    """Out of the trash again, to where it was removed from or to `target`."""
+    """Restores a trash entry to its original path, or to `target`."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -897,7 +897,7 @@ Global___RestoreTrash: _TypeAlias = RestoreTrash  # noqa: Y015
 
 @_typing.final
 class SetPolicy(_message.Message):
-    """What holds for a folder and all below it, of those values that are named. For operators."""
+    """Operator request: set the given policy fields for a folder and its subtree."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -916,7 +916,7 @@ class SetPolicy(_message.Message):
     quota_files: _builtins.int
     @_builtins.property
     def unset(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]:
-        """names of those that the folder says no more"""
+        """the names of the fields to clear"""
 
     def __init__(
         self,
@@ -958,7 +958,7 @@ Global___SetPolicy: _TypeAlias = SetPolicy  # noqa: Y015
 
 @_typing.final
 class SetGrant(_message.Message):
-    """Instead of what was granted to the same name at the same folder; RIGHT_NONE takes it away."""
+    """Replaces the grant to `who` on a folder. RIGHT_NONE removes the grant."""
 
     DESCRIPTOR: _descriptor.Descriptor
 
@@ -967,7 +967,7 @@ class SetGrant(_message.Message):
     RIGHT_FIELD_NUMBER: _builtins.int
     path: _builtins.str
     who: _builtins.str
-    """the name in a certificate, or a key's; "*" for everybody"""
+    """the name of a certificate or access key, or "*" for everyone"""
     right: Global___Right.ValueType
     def __init__(
         self,
@@ -986,7 +986,7 @@ Global___SetGrant: _TypeAlias = SetGrant  # noqa: Y015
 
 @_typing.final
 class EmptyTrash(_message.Message):
-    """What is in the trash is taken apart at once: these, or all."""
+    """Purges these trash entries now, or all entries if none are given."""
 
     DESCRIPTOR: _descriptor.Descriptor
 

@@ -30,7 +30,7 @@ class Roles(GridCase):
     def refused(self, link: Link, request: Message) -> None:
         with self.assertRaises(NotPermitted) as raised:
             self.run_(link.call(request, Done, timeout_seconds=2))
-        self.assertIn("does not open", str(raised.exception))
+        self.assertIn("may not call", str(raised.exception))
 
     def test_client_at_a_head(self) -> None:
         """A client cannot pose as a chunk server, a head or an operator."""

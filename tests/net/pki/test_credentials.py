@@ -53,7 +53,7 @@ class CredentialsTests(SynchronousTestCase):
         self.file.write_bytes(whole[:100])
         self.assertIn("no certificate", self.refusal())
         self.file.write_bytes(whole[: whole.index(b"-----BEGIN PRIVATE")])
-        self.assertIn("no private key", self.refusal())
+        self.assertIn("no readable private key", self.refusal())
 
     def test_expired(self) -> None:
         """An expired certificate says when it ended and how to renew it."""
@@ -72,14 +72,14 @@ class CredentialsTests(SynchronousTestCase):
     def test_other_authority(self) -> None:
         """A certificate of another authority is refused before any connection is made."""
         self.use("stranger")
-        self.assertIn("not a certificate of the authority", self.refusal())
+        self.assertIn("not issued by the authority", self.refusal())
 
     def test_other_key(self) -> None:
         """A certificate with somebody else's key is refused."""
         pem, _, _ = self.file.read_bytes().partition(b"-----BEGIN PRIVATE")
         _, dashes, key = (folder() / "head-1.pem").read_bytes().partition(b"-----BEGIN PRIVATE")
         self.file.write_bytes(pem + dashes + key)
-        self.assertIn("its key does not belong", self.refusal())
+        self.assertIn("private key does not match", self.refusal())
 
     def test_authority_is_no_identity(self) -> None:
         """The authority's own certificate opens nothing."""
@@ -122,7 +122,7 @@ class ReloadTests(SynchronousTestCase):
             self.assertIs(self.credentials.context(1.0), self.first)
             self.assertIs(self.credentials.context(2.0), self.first)
         (event,) = events
-        self.assertIn("holds no certificate", event["reason"])
+        self.assertIn("contains no certificate", event["reason"])
         self.authority.issue(Role.CLIENT, "alice").write(self.file)
         self.assertIsNot(self.credentials.context(3.0), self.first)
 

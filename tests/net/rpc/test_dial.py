@@ -100,7 +100,7 @@ class Known(GridCase):
         self.grid.advance(5)
         links = {str(one.address): one for one in server._heads._diallers}
         self.assertIsNotNone(links[str(address)].link)
-        self.assertIn("linked already", str(links[str(other)].trouble))
+        self.assertIn("a link to this head already exists", str(links[str(other)].trouble))
 
     def test_in_order(self) -> None:
         """Heads are dialled in the order in which they were told of."""

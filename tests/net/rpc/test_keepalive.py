@@ -43,7 +43,7 @@ class Silence(test_link.LinkCase):
         self.pass_time(NOTICED_SECONDS + 1)
         (error,) = self.service.down
         self.assertIsInstance(error, Unavailable)
-        self.assertIn("nothing was heard", str(error))
+        self.assertIn("has been silent", str(error))
 
     def test_one_end_hears(self) -> None:
         """A connection that ended at one side, with the way cut, ends at the other as well."""
@@ -57,7 +57,7 @@ class Silence(test_link.LinkCase):
 
     def test_only_one_end_asks(self) -> None:
         """A peer of an earlier release asks for nothing, but it answers."""
-        self.near._pulse.stop()
+        self.near._keepalive.stop()
         self.pass_time(100 * TURN)
         self.assertTrue(self.far.alive)
 
