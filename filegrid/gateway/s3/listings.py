@@ -36,14 +36,14 @@ class KeyPage:
         return len(self.keys) + len(self.groups)
 
 
-async def read_page(call: S3Call, after: str, most: int) -> KeyPage:
-    """Read up to `limit` keys and common prefixes, skipping the folders of multipart uploads.
+async def read_page(call: S3Call, after: str, max_keys: int) -> KeyPage:
+    """Read up to `max_keys` keys and common prefixes, skipping the folders of multipart uploads.
 
     :param after: the path after which to start, or empty to start at the beginning.
     """
     bucket, target = call.bucket, call.target
     page = KeyPage()
-    if not most:
+    if not max_keys:
         await require_bucket(call)
         return page
     while True:
@@ -51,7 +51,7 @@ async def read_page(call: S3Call, after: str, most: int) -> KeyPage:
             f"{bucket}/{target.get('prefix')}",
             after=after,
             delimiter=target.get("delimiter"),
-            limit=most - page.count,
+            limit=max_keys - page.count,
             folders_with=FOLDER,
         )
         page.keys += [one for one in found.keys if not _hides(one)]
@@ -61,7 +61,7 @@ async def read_page(call: S3Call, after: str, most: int) -> KeyPage:
             break
         if is_hidden(after):
             after = after_hidden(after)
-        elif page.count == most:
+        elif page.count == max_keys:
             page.after = after
             break
     if not page.count:
@@ -97,13 +97,13 @@ class KeyFormatter:
         return self.path(f"{stat.path}/" if stat.is_folder else stat.path)
 
 
-def _common(call: S3Call, page: KeyPage, names: KeyFormatter, most: int) -> dict[str, Any]:
+def _common(call: S3Call, page: KeyPage, names: KeyFormatter, max_keys: int) -> dict[str, Any]:
     target = call.target
     return {
         "Name": target.bucket,
         "Prefix": names.text(target.get("prefix")),
         "Delimiter": names.text(target.get("delimiter")) or None,
-        "MaxKeys": most,
+        "MaxKeys": max_keys,
         "EncodingType": "url" if names.is_encoded else None,
         "IsTruncated": bool(page.after),
         "CommonPrefixes": [{"Prefix": names.path(group)} for group in page.groups],
@@ -125,13 +125,13 @@ def _describe(stat: Stat, names: KeyFormatter, *, with_owner: bool) -> dict[str,
 
 async def list_objects(call: S3Call) -> Answer:
     """Handle ListObjects (version 1), which paginates with a marker key."""
-    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    names, max_keys = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("marker")
-    page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", most)
+    page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", max_keys)
     return xml(
         "ListBucketResult",
         {
-            **_common(call, page, names, most),
+            **_common(call, page, names, max_keys),
             "Marker": names.text(marker),
             "NextMarker": names.path(page.after) if page.after else None,
             "Contents": [_describe(one, names, with_owner=True) for one in page.keys],
@@ -141,16 +141,16 @@ async def list_objects(call: S3Call) -> Answer:
 
 async def list_objects_v2(call: S3Call) -> Answer:
     """Handle ListObjectsV2, which paginates with a continuation token."""
-    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    names, max_keys = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     token, start = call.target.get("continuation-token"), call.target.get("start-after")
     after = f"{call.bucket}/{_from_token(token) if token else start}" if token or start else ""
-    page = await read_page(call, after, most)
+    page = await read_page(call, after, max_keys)
     with_owner = call.target.get("fetch-owner").lower() == "true"
     next_token = _to_token(page.after[len(call.bucket) + 1 :]) if page.after else None
     return xml(
         "ListBucketResult",
         {
-            **_common(call, page, names, most),
+            **_common(call, page, names, max_keys),
             "KeyCount": page.count,
             "ContinuationToken": token or None,
             "NextContinuationToken": next_token,
@@ -164,16 +164,16 @@ async def list_versions(call: S3Call) -> Answer:
     """Handle ListObjectVersions. Every key has the single version `null`, as in an unversioned
     bucket.
     """
-    names, most = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
+    names, max_keys = KeyFormatter(call), call.target.number("max-keys", MAX_KEYS, MAX_KEYS)
     marker = call.target.get("key-marker")
     if call.target.get("version-id-marker") not in ("", "null"):
         raise S3Error("InvalidArgument", "version-id-marker must be 'null', the only version id")
-    page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", most)
+    page = await read_page(call, f"{call.bucket}/{marker}" if marker else "", max_keys)
     version: dict[str, Any] = {"VersionId": "null", "IsLatest": True}
     return xml(
         "ListVersionsResult",
         {
-            **_common(call, page, names, most),
+            **_common(call, page, names, max_keys),
             "KeyMarker": names.text(marker),
             "VersionIdMarker": call.target.get("version-id-marker"),
             "NextKeyMarker": names.path(page.after) if page.after else None,

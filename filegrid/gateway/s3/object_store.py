@@ -37,7 +37,7 @@ async def store(
     client: GridClient,
     incoming: RequestBody,
     path: str,
-    said: Attributes,
+    wanted: Attributes,
     *,
     overwrite: bool = True,
     if_version: int | None = None,
@@ -46,7 +46,7 @@ async def store(
 ) -> tuple[Stat, Received]:
     """Store a request body atomically as the file `path`.
 
-    :param attributes: the object's attributes, from the request.
+    :param wanted: the object's attributes, from the request.
     :param makes_folders: whether to create missing parent folders.
     """
     writer_with = partial(
@@ -59,12 +59,12 @@ async def store(
     tries = MAX_ATTEMPTS if makes_folders else 1
     if incoming.length is not None and incoming.length <= MAX_BUFFERED_BYTES:
         data, received = await incoming.read(MAX_BUFFERED_BYTES)
-        said.md5 = received.md5
-        said.metadata.update(_sums(received))
-        write = partial(writer_with(attributes=said).from_bytes, data)
+        wanted.md5 = received.md5
+        wanted.metadata.update(_sums(received))
+        write = partial(writer_with(attributes=wanted).from_bytes, data)
         stat = await in_folder(client, path, write, tries)
         return stat, received
-    writer = await in_folder(client, path, writer_with(attributes=said).open, tries)
+    writer = await in_folder(client, path, writer_with(attributes=wanted).open, tries)
     try:
         received = await incoming.stream_to(writer.write)
         sums = _sums(received)
@@ -96,7 +96,7 @@ async def in_folder(
 async def make_folder(
     client: GridClient,
     path: str,
-    said: Attributes,
+    wanted: Attributes,
     *,
     overwrite: bool = True,
     if_version: int | None = None,
@@ -107,11 +107,11 @@ async def make_folder(
     :param if_version: the version that the folder must have if it exists.
     :raises NotAFolder: if the path is a file.
     """
-    said.metadata[FOLDER] = said.metadata[IMPLICIT] = "1"
+    wanted.metadata[FOLDER] = wanted.metadata[IMPLICIT] = "1"
 
     async def make_or_describe() -> None:
         try:
-            await create_folder(client, path, said)
+            await create_folder(client, path, wanted)
         except AlreadyExists:
             existing = await client.stat(path)
             if not existing.is_folder:
@@ -121,15 +121,15 @@ async def make_folder(
             if if_version not in (None, existing.version):
                 raise VersionConflict("the folder was changed concurrently", path) from None
             if IMPLICIT not in existing.metadata:  # keep a folder that S3 did not create
-                del said.metadata[IMPLICIT]
-            await _set_folder_attributes(client, existing, said)
+                del wanted.metadata[IMPLICIT]
+            await _set_folder_attributes(client, existing, wanted)
 
     await in_folder(client, path, make_or_describe)
 
 
-async def _set_folder_attributes(client: GridClient, folder: Stat, said: Attributes) -> None:
+async def _set_folder_attributes(client: GridClient, folder: Stat, wanted: Attributes) -> None:
     """Set a folder's content type and metadata, leaving its other attributes unchanged."""
-    await client.set_attributes(folder, content_type=said.content_type, metadata=said.metadata)
+    await client.set_attributes(folder, content_type=wanted.content_type, metadata=wanted.metadata)
 
 
 async def drop_folder(client: GridClient, folder: Stat) -> None:
@@ -162,15 +162,15 @@ async def _make_implicit(client: GridClient, path: str) -> None:
                 await _mkdir(client, "/".join(names[: depth + 1]), implicit)
 
 
-async def create_folder(client: GridClient, path: str, said: Attributes) -> None:
+async def create_folder(client: GridClient, path: str, wanted: Attributes) -> None:
     """Create a folder with these attributes, and its missing parents except for the bucket."""
-    await in_folder(client, path, lambda: _mkdir(client, path, said))
+    await in_folder(client, path, lambda: _mkdir(client, path, wanted))
 
 
-async def _mkdir(client: GridClient, path: str, said: Attributes) -> None:
+async def _mkdir(client: GridClient, path: str, wanted: Attributes) -> None:
     if path.count("/") == 1:
         raise S3Error("NoSuchBucket", "the bucket does not exist", {"BucketName": path[1:]})
-    await client.mkdir(path, attributes=said)
+    await client.mkdir(path, attributes=wanted)
 
 
 async def prune_folders(client: GridClient, folder: str) -> None:
