@@ -35,13 +35,13 @@ class Expiry:
         settings: GridSettings,
         namespace: Namespace,
         *,
-        ledger: CommitPipeline,
+        pipeline: CommitPipeline,
         capacity: Capacity,
         collector: GarbageCollector,
     ) -> None:
         self._settings = settings
         self._namespace = namespace
-        self._pipeline = ledger
+        self._pipeline = pipeline
         self._capacity = capacity
         self._collector = collector
 

@@ -29,7 +29,7 @@ class LeaderHandlers:
         self._head = head
         runtime, settings = head.runtime, head.settings
         namespace, fleet = head.namespace, head.fleet
-        propose = term.ledger.propose
+        propose = term.pipeline.propose
         report = StatusReport(
             runtime,
             settings,
@@ -60,7 +60,7 @@ class LeaderHandlers:
             namespace=namespace,
             fleet=fleet,
             collector=workers.healing.collector,
-            propose=term.ledger.propose_many,
+            propose=term.pipeline.propose_many,
             status=report.make,
             manifests=manifests,
             flusher=workers.flusher,

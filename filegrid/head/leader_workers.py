@@ -37,7 +37,7 @@ class LeaderWorkers:
     def __init__(self, head: HeadContext, term: Term) -> None:
         runtime, settings = head.runtime, head.settings
         namespace, fleet = head.namespace, head.fleet
-        name, ends, propose = head.identity.name, head.guard.ends, term.ledger.propose
+        name, ends, propose = head.identity.name, head.guard.ends, term.pipeline.propose
         self.reach = ReachabilityMonitor(runtime, fleet.roster, head.pool, name=name)
         self.connectivity = ConnectivityMonitor(
             runtime, head.election_driver, fleet.roster, namespace, term.other_heads.hand_over
@@ -57,7 +57,7 @@ class LeaderWorkers:
         expiry = Expiry(
             settings.grid,
             namespace,
-            ledger=term.ledger,
+            pipeline=term.pipeline,
             capacity=fleet.capacity,
             collector=collector,
         )

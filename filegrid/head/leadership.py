@@ -55,7 +55,7 @@ class Leadership:
 
     async def _begin(self) -> None:
         try:
-            await self.term.ledger.start()
+            await self.term.pipeline.start()
             await self._ensure_grid()
         except (GridError, CancelledError) as error:
             _log.info("lost leadership before starting to serve: {error}", error=error)
@@ -80,14 +80,16 @@ class Leadership:
         self.term.replicator.end()
         self._head.fleet.roster.follow()
         self.workers.watches.end()
-        self.term.ledger.end(NotLeader(f"this head is no longer the leader ({reason})", self._name))
+        self.term.pipeline.end(
+            NotLeader(f"this head is no longer the leader ({reason})", self._name)
+        )
 
     async def ended(self) -> None:
         """Stop the term's workers and wait until all its tasks have ended."""
         for worker in self.workers.all:
             await worker.stop()
         await self.term.replicator.ended()
-        await self.term.ledger.drained()
+        await self.term.pipeline.drained()
 
     async def _ensure_grid(self) -> None:
         """Create the grid if none exists and this head was started with ``--create`` (R1)."""
@@ -98,13 +100,13 @@ class Leadership:
             lineage=FIRST_LINEAGE,
             founding=self._head.runtime.random.randbytes(16),
         )
-        await self.term.ledger.propose(journal.Command(create_grid=created))
+        await self.term.pipeline.propose(journal.Command(create_grid=created))
         await self.term.other_heads.configure({self._head.election_driver.me})
 
     # Notifications and requests.
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        self.term.ledger.applied(entries, outcomes)
+        self.term.pipeline.applied(entries, outcomes)
         for worker in self.workers.all:
             worker.applied(entries, outcomes)
 
@@ -165,7 +167,7 @@ class Leadership:
             address=server.address,
         )
         try:
-            await self.term.ledger.propose(journal.Command(register_server=known))
+            await self.term.pipeline.propose(journal.Command(register_server=known))
         except GridError as error:
             # This head still uses the server, and retries when the server next joins.
             _log.error(

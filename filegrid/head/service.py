@@ -460,7 +460,7 @@ class Head:
     def _tick(self) -> None:
         if self._leadership is not None:
             self._leadership.tick()
-        self._redundancy.look()
+        self._redundancy.evaluate()
 
     def _housekeep(self) -> None:
         self._backups.expire()
@@ -471,6 +471,6 @@ class Head:
         self._standby.claim()
         # Files are written continuously, and the leader's workers act only on chunks that have been
         # evaluated. All chunks must be evaluated before a server is reported as drained.
-        self._redundancy.look(at_all=bool(self._registry.leaving))
+        self._redundancy.evaluate(include_new=bool(self._registry.leaving))
         if self._leadership is not None:
             self._leadership.housekeep()

@@ -74,7 +74,7 @@ class StatusReport:
         self._upgrade = upgrade
 
     def make(self) -> wire.Status:
-        self._redundancy.look(at_all=True)
+        self._redundancy.evaluate(include_new=True)
         registers = self._namespace.registers()
         counts = self._namespace.counts()
         condition, because = self._condition()

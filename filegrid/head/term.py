@@ -25,7 +25,7 @@ class Term:
         self.epoch = epoch
         self.tasks = Tasks("leading", head.guard.ends)
         self._head = head
-        self.ledger: CommitPipeline = CommitPipeline(
+        self.pipeline: CommitPipeline = CommitPipeline(
             head.runtime,
             head.log,
             epoch=epoch,
@@ -34,7 +34,7 @@ class Term:
             check=lambda command: self.upgrade.check(command),
         )
         self.upgrade = head.upgrade_type(
-            head.log, head.election_driver, head.namespace, propose=self.ledger.propose
+            head.log, head.election_driver, head.namespace, propose=self.pipeline.propose
         )
         self.replicator = LogReplicator(
             head.runtime,
@@ -54,7 +54,7 @@ class Term:
             certificate_expires_ms=head.certificate_expires_ms,
             election_driver=head.election_driver,
             log=head.log,
-            ledger=self.ledger,
+            pipeline=self.pipeline,
             replicator=self.replicator,
             upgrade=self.upgrade,
             disk_space=head.disk_space,
@@ -63,7 +63,7 @@ class Term:
 
     def log_time_ms(self) -> int:
         """Return the current log time."""
-        return self.ledger.log_time_ms
+        return self.pipeline.log_time_ms
 
     def has_space_for_inline(self) -> bool:
         """Return whether the heads' disks and the log have enough free space for inline data."""

@@ -340,7 +340,7 @@ class LeadingTests(MemberTestCase):
         """One that was paused past its lease steps down before it takes in anything else (R5)."""
         self.lead()
         self.hear(A, LeaseGrant(5, 1), 11.5)
-        stepped = StepDown(5, "no majority renewed the lease")
+        stepped = StepDown(5, "a majority did not renew its lease")
         self.hear(A, LeaseGrant(5, 1), 19.0, stepped)
         self.assert_state(State.FOLLOWING)
         self.assertFalse(self.bully.may_serve(18.0))
@@ -349,13 +349,13 @@ class LeadingTests(MemberTestCase):
         """One that gets no grants votes for nobody for one lease; then it is as all others."""
         self.lead()
         self.hear(A, VoteRequest(6, LOG), 18.9)
-        stepped = StepDown(5, "no majority renewed the lease")
+        stepped = StepDown(5, "a majority did not renew its lease")
         self.hear(A, VoteRequest(6, LOG), 19.0, stepped, Store(Ballot(6, A)))
 
     def test_another_was_elected(self) -> None:
         """It follows whoever was elected after it."""
         self.lead()
-        stepped = StepDown(5, "another was elected")
+        stepped = StepDown(5, "another member was elected")
         self.hear(C, Coordinator(7, 1, 0), 12.0, stepped, Store(Ballot(7)))
         self.expect(Stored(Ballot(7)), 12.0, Follow(C, 7), Send(C, LeaseGrant(7, 1, 8.0)))
 
@@ -369,7 +369,7 @@ class LeadingTests(MemberTestCase):
         self.lead()
         self.hear(D, Stale(8), 12.0)
         self.hear(C, Stale(5), 12.0)
-        self.hear(C, Stale(8), 12.0, StepDown(5, "a member is in a later epoch"))
+        self.hear(C, Stale(8), 12.0, StepDown(5, "another member has reached a later epoch"))
         self.stand(12.0, epoch=9)
 
     def test_found_unfit(self) -> None:
@@ -378,7 +378,7 @@ class LeadingTests(MemberTestCase):
         self.expect(Suspect(B, 4), 12.0)
         self.expect(Suspect(A, 5), 12.0)
         release = Release(5, None)
-        stepped = StepDown(5, "a majority of the health nodes finds it unfit")
+        stepped = StepDown(5, "a majority of the health nodes declared it unfit")
         self.expect(Suspect(B, 5), 12.0, stepped, Send(A, release), Send(C, release))
         self.assert_state(State.FOLLOWING, wake_at=12.0 + TIMING.rest_seconds)
 
@@ -389,7 +389,7 @@ class LeadingTests(MemberTestCase):
         self.hear(C, TransferLeadership(4, 1), 12.0)
         self.hear(D, TransferLeadership(5, 1), 12.0)
         self.hear(C, TransferLeadership(5, 1), 12.0, Transfer(C))
-        stepped, release = StepDown(5, "handed over"), Release(5, C)
+        stepped, release = StepDown(5, "it transferred leadership"), Release(5, C)
         self.expect(HandOver(C), 12.0, stepped, Send(A, release), Send(C, release))
         self.assert_state(State.FOLLOWING, wake_at=12.0 + TIMING.patience_seconds)
         self.hear(C, VoteRequest(6, LOG), 12.1, Store(Ballot(6, C)))
@@ -397,7 +397,7 @@ class LeadingTests(MemberTestCase):
     def test_loses_its_vote(self) -> None:
         """A leader that is taken out of the configuration stops, and releases its lease."""
         self.lead()
-        stepped, release = StepDown(5, "it has no vote any more"), Release(5, None)
+        stepped, release = StepDown(5, "it is no longer a voter"), Release(5, None)
         without = Membership(frozenset((A, C)))
         self.expect(Configure(without), 12.0, stepped, Send(A, release), Send(C, release))
         self.assert_state(State.PASSIVE)

@@ -314,7 +314,7 @@ def _open_uploads_collected(patch: Patch) -> None:
         records = collector._namespace.records(chunk_ids)
         return [one for one in chunk_ids if one not in records], []
 
-    patch(GarbageCollector, "_judge", judge)
+    patch(GarbageCollector, "_recheck", judge)
 
 
 def _not_read_back(patch: Patch) -> None:

@@ -349,7 +349,7 @@ class FileHandlers:
     async def _list_deficits(
         self, caller: Caller, request: head_pb2.ListDeficits
     ) -> head_pb2.Deficits:
-        self._redundancy.look(at_all=True)
+        self._redundancy.evaluate(include_new=True)
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
         deficits, together = self._redundancy.deficits, self._redundancy.together
         known = chain(deficits, together if request.in_one_rack else ())

@@ -95,7 +95,7 @@ class OperatorHandlers:
         """
         count = len(self._redundancy.unknown) + self._collector.held_back
         if not request.dry_run:
-            self._collector.let_go()
+            self._collector.release_held_back()
             command = journal.Command(discard_unknown=request)
             await self._propose(self._attributed(caller, command))
         return backup_pb2.UnknownChunks(count=count)

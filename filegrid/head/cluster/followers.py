@@ -52,7 +52,7 @@ class Followers:
         certificate_expires_ms: Callable[[], int],
         election_driver: ElectionDriver,
         log: HeadLog,
-        ledger: CommitPipeline,
+        pipeline: CommitPipeline,
         replicator: LogReplicator,
         upgrade: RollingUpgrade,
         disk_space: DiskSpace,
@@ -65,7 +65,7 @@ class Followers:
         self._certificate_expires_ms = certificate_expires_ms
         self._election = election_driver
         self._log = log
-        self._pipeline = ledger
+        self._pipeline = pipeline
         self._replicator = replicator
         self._upgrade = upgrade
         self._disk_space = disk_space

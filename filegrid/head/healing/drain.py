@@ -239,7 +239,7 @@ class Drainer(Worker):
         This scans all their chunks page by page. If the client times out, its retry resumes the
         scan.
         """
-        self._redundancy.look(at_all=True)
+        self._redundancy.evaluate(include_new=True)
         gone = frozenset((*names, *self._registry.leaving))
         counts = {name: self._resume_count(name, gone) for name in names}
         try:

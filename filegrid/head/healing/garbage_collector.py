@@ -152,7 +152,7 @@ class GarbageCollector(Worker):
             self._discard(explained + unexplained)
             await self._runtime.sleep(0)
 
-    def is_confirmed(self) -> None:
+    def release_held_back(self) -> None:
         """Allow the chunks now held back to be deleted. Later ones are counted separately."""
         self._confirmed_until = self._runtime.clock.seconds() - self._grace_seconds
 

@@ -130,7 +130,7 @@ class RedundancyTracker:
         """Queue these chunks for evaluation."""
         self._due.update(dict.fromkeys(map(ChunkId, chunk_ids)))
 
-    def came(self, chunk_ids: Iterable[bytes]) -> None:
+    def arrived(self, chunk_ids: Iterable[bytes]) -> None:
         """Queue chunks that were just published or reported.
 
         Unless a chunk has a known problem, its evaluation waits for its other servers' reports.
@@ -155,7 +155,7 @@ class RedundancyTracker:
         :param chunks: the chunks that the file's last command lists, which may not be all.
         """
         ids = dict.fromkeys(map(ChunkId, chunk_ids))  # an ordered set, to keep runs deterministic
-        self.came(ids)
+        self.arrived(ids)
         for chunk in map(Chunk.from_wire, chunks):
             new = self._new.get(chunk.id) if chunk.id in ids else None
             if new is not None:
@@ -182,7 +182,7 @@ class RedundancyTracker:
         for name in sorted(self._dead() | self._registry.leaving):
             self.scan_server(name)
         self.scan_all()
-        self.look()
+        self.evaluate()
 
     def end(self) -> None:
         """Stop recording deficits when leadership ends: an unreported replica may exist (R18)."""
@@ -265,13 +265,14 @@ class RedundancyTracker:
             if name in self._locations.reporters(record.chunk.id)
         )
 
-    def look(self, *, at_all: bool = False) -> None:
+    def evaluate(self, *, include_new: bool = False) -> None:
         """Evaluate queued chunks for one short time slice.
 
-        :param at_all: include very recent chunks, for a caller that needs an up-to-date result.
+        :param include_new: include very recent chunks, for a caller that needs an up-to-date
+            result.
         """
         begun = self._seconds()
-        self._take_new(math.inf if at_all else begun - NEW_CHUNK_DELAY_SECONDS)
+        self._take_new(math.inf if include_new else begun - NEW_CHUNK_DELAY_SECONDS)
         for _ in range(STEPS_PER_SLICE):
             if not self.step() or self._seconds() - begun > SLICE_SECONDS:
                 break

@@ -481,7 +481,7 @@ class Roster:
             text = f"and {len(request.damaged) - MAX_CORRUPTION_EVENTS} more"
             self._record_event(Event.KIND_ROT_FOUND, server.name, text)
         self._suspicion.damaged(server.name, len(request.damaged), self._runtime.clock.seconds())
-        self._redundancy.came(chunk.id for chunk in added)
+        self._redundancy.arrived(chunk.id for chunk in added)
         self._redundancy.touch(request.removed)
         self._redundancy.touch(request.damaged)
         return frame_pb2.Done()

@@ -205,7 +205,7 @@ class HeadFails(GridCase):
         self.grid.advance(2)  # it leads again only when what it may have granted has ended (R5)
         status = self.status()
         self.assertEqual((status.chunks.missing, status.chunks.under_replicated), (0, 0))
-        self.assertIn("not all chunk servers have reported", status.warnings[0])
+        self.assertIn("until all chunk servers have reported", status.warnings[0])
         self.grid.advance(8)
         self.assertEqual(self.status().chunks.missing, 1)
 

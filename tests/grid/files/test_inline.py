@@ -343,7 +343,7 @@ class Around(InlineCase):
             path="/a", content_id=session.begin_upload(), size=3, chunk_bytes=65536, data=b"four"
         )
         change = self.client.access.session.change(wrong, values_pb2.Node, session)
-        self.assertRaisesRegex(Exception, "as long as", self.run_, change)
+        self.assertRaisesRegex(Exception, "does not match the file size", self.run_, change)
         self.assertEqual(self.waiting(), (0, 0))
 
     def test_much_said(self) -> None:

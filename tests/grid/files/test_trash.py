@@ -234,7 +234,7 @@ class Full(TrashCase):
         self.assertEqual(refused.exception.exit_code, 8)
         status = self.status()
         self.assertEqual(status.condition, "yellow")
-        self.assertIn("have room for a chunk", status.because[-1])
+        self.assertIn("have free space", status.because[-1])
         self.run_(self.client.remove("/a", now=True))
         self.run_(self.client.remove("/b"))
         operator = self.new_client("operator", role=Role.OPERATOR)

@@ -293,7 +293,7 @@ class MidWork(HeadsCase):
         assert leadership is not None
         barrier = journal.Command(barrier=journal.Barrier(leader="many"))
         for _ in range(6):
-            changes = [self.begin(leadership.term.ledger.propose(barrier)) for _ in range(1000)]
+            changes = [self.begin(leadership.term.pipeline.propose(barrier)) for _ in range(1000)]
             for change in changes:
                 self.grid.wait(change)
         self.put("/f", b"x")
@@ -383,4 +383,4 @@ class AnyHead(HeadsCase):
         self.grid.advance(3)
         status = self.ask(last)
         self.assertEqual(status.leader, "")
-        self.assertIn("no head leads", status.warnings[0])
+        self.assertIn("there is no leader", status.warnings[0])

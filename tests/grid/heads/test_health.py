@@ -70,7 +70,7 @@ class Useless(HealthCase):
             (verdict,) = self.verdicts(machine)
             self.assertEqual((verdict.node, verdict.epoch), (old.name, 1))
             self.assertGreaterEqual(len(verdict.evidence), 2)
-            self.assertIn("has not ended", verdict.evidence[0].text)
+            self.assertIn("has been pending", verdict.evidence[0].text)
 
     def test_calm(self) -> None:
         """Where all is well nothing happens, however long."""
@@ -328,7 +328,7 @@ class Told(HealthCase):
         )
         (verdict,) = self.run_(self.client.status())["verdicts"]
         self.assertEqual((verdict["kind"], verdict["node"]), ("verdict", old.name))
-        self.assertIn("has not ended", verdict["evidence"]["health-1"])
+        self.assertIn("has been pending", verdict["evidence"]["health-1"])
 
     def test_without_the_rollback(self) -> None:
         """What one health node alone has kept is told by it, what all have by any."""

@@ -72,7 +72,7 @@ class Preferred(HeadsCase):
         for count, waited in enumerate(waits):
             self.assertLess(abs(waited - STABLE_SECONDS * 2**count), 3, waits)
         warnings = " ".join(self.run_(self.client.status())["warnings"])
-        self.assertIn("a leader was elected", warnings)
+        self.assertIn("leader elections in the last", warnings)
 
     def hand_over(self, target: Machine) -> Deferred[None]:
         leadership = self.node(self.leader())._leadership

@@ -315,7 +315,7 @@ class Absent(DrainCase):
         self.grid.advance(30)
         self.assertEqual([self.state(name) for name in holders], ["dead"] * 3)
         (found, *_) = self.drain(holders[0], dry_run=True)
-        self.assertIn("lack replicas that it may have", found["blockers"][0])
+        self.assertIn("is dead and may hold replicas", found["blockers"][0])
         self.grid.wait(self.grid.machine(holders[0]).start())
         self.drain(holders[0], undo=True)
         self.until_healthy(30)

@@ -168,7 +168,7 @@ class Gray(GridCase):
         self.read("/f")
         self.grid.advance(2)
         self.read("/f")
-        self.assertIn("last heard of", self.shown().reason)
+        self.assertIn("last seen", self.shown().reason)
         self.grid.wait(machine.start())
         self.grid.advance(3)
         self.assertEqual((self.shown().state, self.shown().reason), ("live", ""))

@@ -195,7 +195,7 @@ class Joining(HeadsCase):
         assert isinstance(chunk_server, ChunkServer)
         with self.assertRaises(NotPermitted) as raised:
             self.renew(chunk_server, Role.CHUNK, "chunk-1")
-        self.assertIn("sign no certificates", str(raised.exception))
+        self.assertIn("not authorized to sign certificates", str(raised.exception))
         self.invite(Role.CHUNK, "chunk-9")
         self.grid.advance(1)  # the others apply it a little later
         health_node = self.grid.machine("health-1").node
@@ -219,13 +219,13 @@ class Joining(HeadsCase):
         for role, name in ((Role.HEAD, "chunk-1"), (Role.CHUNK, "chunk-2")):
             with self.assertRaises(NotPermitted) as raised:
                 self.renew(chunk_server, role, name)
-            self.assertIn("not a certificate of who asks", str(raised.exception))
+            self.assertIn("does not belong to the caller", str(raised.exception))
         issued = self.authority.issue(Role.CLIENT, "client-1", days=7)
         old = x509.load_pem_x509_certificate(issued.pem).public_bytes(Encoding.DER)
         request = Renew(certificates=[old], public_key=to_point(new_key().public_key()))
         with self.assertRaises(NotPermitted) as raised:
             self.run_(self.client.access.session.call(request, Renewed))
-        self.assertIn("was said by hand", str(raised.exception))
+        self.assertIn("was issued manually", str(raised.exception))
 
     def test_bad_requests(self) -> None:
         """Names, roles and times that cannot be are refused, and clients invite nobody."""

@@ -46,7 +46,7 @@ class Keys(GridCase):
         """A gateway does for each key what that may do, and nothing for itself."""
         with self.assertRaises(NotPermitted) as raised:
             self.run_(self.gateway.stat("/"))
-        self.assertIn("touches files only for others", str(raised.exception))
+        self.assertIn("only on behalf of a user", str(raised.exception))
         ada, bob = self.acting(self.key("ada")), self.acting(self.key("bob"))
         self.run_(self.operator.mkdir("/a"))
         self.run_(self.operator.mkdir("/b"))
@@ -102,7 +102,7 @@ class Keys(GridCase):
         for asked in (ada.stat("/f"), writer.publish()):
             with self.assertRaises(NotPermitted) as raised:
                 self.run_(asked)
-            self.assertIn("no such access key, or no more", str(raised.exception))
+            self.assertIn("does not exist or was removed", str(raised.exception))
         self.assertEqual(self.run_(self.acting(second).read_bytes("/f")), b"1")
         self.run_(self.operator.accounts.remove_key("ada"))
         with self.assertRaises(NotPermitted):

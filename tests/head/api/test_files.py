@@ -73,7 +73,7 @@ class Moments(SynchronousTestCase):
             return node
 
         self.patch(AuthorizedView, "opened", opened)
-        names = ("wholes", "flusher", "inline_cache", "tickets")
+        names = ("merger", "flusher", "inline_cache", "tickets")
         others: Any = {name: Mock() for name in names}
         fleet = Mock()
         fleet.roster.complete, fleet.roster.lost_disks = True, []

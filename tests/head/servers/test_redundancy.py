@@ -52,10 +52,10 @@ class OneServer(NamespaceTestCase):
         self.locations.add("a", [one for one in chunks if one is not chunks[2]])
         self.grid.put("/a", *chunks)  # it wants three replicas, of which we say nothing here
         self.redundancy.published(ids, [one.to_wire() for one in chunks[:4]], Replicated(1))
-        self.redundancy.look()
+        self.redundancy.evaluate()
         self.assertEqual([*self.redundancy.deficits], [])
         self.now = 3.0
-        self.redundancy.look()
+        self.redundancy.evaluate()
         self.assertEqual({*self.redundancy.deficits}, {ids[2], ids[4]})
 
     def test_unknown(self) -> None:
@@ -64,10 +64,10 @@ class OneServer(NamespaceTestCase):
         chunks = [self.grid.new_chunk() for _ in range(2)]
         self.grid.put("/a", *chunks, replication=1)
         self.redundancy.touch([chunks[0].id])
-        self.redundancy.look()
+        self.redundancy.evaluate()
         self.redundancy.end()
         self.redundancy.touch([chunks[1].id])
-        self.redundancy.look()
+        self.redundancy.evaluate()
         self.assertEqual([*self.redundancy.deficits], [chunks[0].id])
         self.locations.add("a", chunks[:1])
         self.redundancy.begin()
@@ -80,13 +80,13 @@ class OneServer(NamespaceTestCase):
         self.locations.add("a", chunks)
         ids = [one.id for one in chunks]
         self.redundancy.touch(ids)
-        self.redundancy.look()
+        self.redundancy.evaluate()
         self.assertEqual([*self.redundancy.unpublished], ids)
         self.now = 4000.0  # published and removed since the last look
         self.grid.put("/a", chunks[0])
         self.grid.remove("/a", now=True)
         self.redundancy.touch(self.grid.purge().released)
-        self.redundancy.look()
+        self.redundancy.evaluate()
         since = [(one, self.redundancy.strays[one].since) for one in self.redundancy.strays]
         self.assertEqual(since, [(ids[1], 0.0), (ids[2], 0.0), (ids[0], 4000.0)])
         self.assertEqual([*self.redundancy.unpublished], ids[1:])

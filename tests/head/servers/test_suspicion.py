@@ -78,7 +78,7 @@ class Judging(SynchronousTestCase):
         self.assertEqual(self.found(0.0), [])
         self.suspicion.damaged("a", 1, 100.0)
         self.assertEqual(self.found(100.0), ["a"])
-        self.assertIn("damaged chunks", self.suspicion.reason("a"))
+        self.assertIn("corrupt chunks", self.suspicion.reason("a"))
 
     @settings(max_examples=100, deadline=None, database=None)
     @given(
