@@ -1,5 +1,6 @@
-"""Grids as file systems of fsspec, for pandas, pyarrow, polars, dask, zarr and all that use it.
+"""An fsspec file system for FileGrid, for use with pandas, pyarrow, polars, dask, zarr and others.
 
-fsspec finds :class:`.filesystem.GridFileSystem` by the entry point in pyproject.toml, and
-universal-pathlib :class:`.path.GridPath`: nobody has to import anything from here.
+Entry points in pyproject.toml register :class:`.filesystem.GridFileSystem` with fsspec and
+:class:`.path.GridPath` with universal-pathlib, so programs need not import this package.
+@@
 """

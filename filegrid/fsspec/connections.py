@@ -1,6 +1,6 @@
-"""One connection to each grid in a process, whoever asks for it.
+"""Share one connection per grid within a process.
 
-fsspec makes a file system for each thread. They all share what is here.
+fsspec creates a file system instance for each thread. All of them use these connections.
 """
 
 from __future__ import annotations
@@ -16,9 +16,9 @@ _connecting = threading.Lock()
 
 
 def connected(config: Path, timeout_seconds: float | None) -> Grid:
-    """The grid of a configuration file, which stays connected for as long as this process lives.
+    """Return the shared connection for a configuration file. It stays open until the process exits.
 
-    :raises NotPermitted: where the credentials that the file names cannot be used.
+    :raises NotPermitted: if the credentials that the file names cannot be used.
     """
     key = config, timeout_seconds
     grid = _grids.get(key)
@@ -30,11 +30,11 @@ def connected(config: Path, timeout_seconds: float | None) -> Grid:
     return grid
 
 
-def _begin_anew() -> None:
-    """A forked process has none of the threads that its parent's connections need."""
+def _reset_after_fork() -> None:
+    """Forget the parent's connections in a forked child, which lacks the threads that they need."""
     global _connecting
     _connecting = threading.Lock()  # another thread may have held it
     _grids.clear()
 
 
-os.register_at_fork(after_in_child=_begin_anew)
+os.register_at_fork(after_in_child=_reset_after_fork)

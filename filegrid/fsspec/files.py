@@ -1,4 +1,4 @@
-"""Open files, with what fsspec's users look for in them."""
+"""File objects with the attributes and methods that fsspec's users expect."""
 
 from __future__ import annotations
 
@@ -10,37 +10,38 @@ from fsspec.spec import AbstractBufferedFile
 from filegrid.client import Content, Grid, GridReader, GridWriter, Stat
 
 
-class OfGrid(Protocol):
-    """The file system that they are of."""
+class HasGrid(Protocol):
+    """The file system that an open file belongs to."""
 
     @property
     def grid(self) -> Grid: ...
 
 
 class ReadFile(GridReader):
-    """A file to read. It can be pickled: whoever gets it goes on in the same version of the file,
-    at the same place."""
+    """A file open for reading. A pickled copy continues at the same position of the same
+    version.
+    """
 
-    def __init__(self, fs: OfGrid, content: Content) -> None:
+    def __init__(self, fs: HasGrid, content: Content) -> None:
         super().__init__(fs.grid.runner, content)
         self.fs = fs
         self.path = content.stat.path
         self.size = content.stat.size
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _opened_again, (self.fs, self.stat, self.tell())
+        return _reopen, (self.fs, self.stat, self.tell())
 
 
-def _opened_again(fs: OfGrid, stat: Stat, at: int) -> ReadFile:
+def _reopen(fs: HasGrid, stat: Stat, at: int) -> ReadFile:
     file = ReadFile(fs, fs.grid.client.open_version(stat))
     file.seek(at)
     return file
 
 
 class CachedFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no types
-    """A file to read through one of fsspec's own caches, for those who bring one."""
+    """A file that is read through one of fsspec's caches, for callers that pass `cache_type`."""
 
-    def __init__(self, fs: OfGrid, content: Content, **choices: Any) -> None:
+    def __init__(self, fs: HasGrid, content: Content, **choices: Any) -> None:
         self._content = content
         super().__init__(fs, content.stat.path, "rb", size=content.stat.size, **choices)
 
@@ -50,8 +51,9 @@ class CachedFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no t
 
 
 class TransactionFile(GridWriter):
-    """A file that is written in a transaction: once it is closed its bytes are in the grid, and it
-    appears when the transaction ends."""
+    """A file written in a transaction. Closing it uploads the data, and the commit makes it
+    visible.
+    """
 
     _is_ended = False
 
@@ -66,19 +68,21 @@ class TransactionFile(GridWriter):
             self._is_ended = True
 
     def commit(self) -> None:
-        """Let it appear; for fsspec."""
+        """Publish the file. fsspec calls this when the transaction commits."""
         self._is_ended = False
         super().close()
 
     def discard(self) -> None:
-        """Let it not appear; for fsspec."""
+        """Abort the upload. fsspec calls this when the transaction fails."""
         self._is_ended = False
         self.abort()
 
 
 class CompressedFile(io.BufferedIOBase):
-    """A file that is written through a compressor. Those do not close what is below them, and so it
-    would not appear."""
+    """A file written through a compressor.
+
+    Compressors do not close the underlying file, so this wrapper closes it to publish it.
+    """
 
     def __init__(self, compressor: Any, file: GridWriter) -> None:
         self._compressor = compressor
@@ -100,4 +104,4 @@ class CompressedFile(io.BufferedIOBase):
                 super().close()
 
     def __del__(self) -> None:
-        """One that is forgotten does not appear, as any other."""
+        """Do nothing, so that a file that was never closed is not published."""

@@ -1,4 +1,4 @@
-"""A grid as a file system of fsspec, by the blocking client."""
+"""The fsspec file system for ``filegrid://`` URLs, built on the blocking client."""
 
 from __future__ import annotations
 
@@ -20,22 +20,23 @@ from filegrid.errors import GridError, IsAFolder
 from filegrid.fsspec import options
 from filegrid.fsspec.connections import connected
 from filegrid.fsspec.files import CachedFile, CompressedFile, ReadFile, TransactionFile
-from filegrid.fsspec.namespace import Names
-from filegrid.fsspec.operations import do_all, make, read_ranges
+from filegrid.fsspec.namespace import NamespaceOperations
+from filegrid.fsspec.operations import create_with_parents, do_all, read_ranges
 from filegrid.fsspec.plans import plan
 from filegrid.fsspec.transfers import download, transfer_all, upload
 
 
-class GridFileSystem(Names):
-    """The files of a grid, as ``filegrid:///path``.
+class GridFileSystem(NamespaceOperations):
+    """The files of a grid, addressed as ``filegrid:///path``.
 
-    Folders above a file that is written are made where they are missing. What is written appears
-    whole, when it is closed.
+    Writing a file creates its missing parent folders. The file appears atomically when it is
+    closed.
 
-    It is pickled as what it was made with: a process that gets it connects for itself, as does one
-    that was forked.
+    An instance is pickled as its constructor arguments. A process that unpickles it, or is forked,
+    opens its own connection.
 
-    :param config: the client's configuration file; None looks where the command looks.
+    :param config: the client configuration file. None searches the same places as the `filegrid`
+        command.
     :param timeout_seconds: how long each operation waits for the grid without progress.
     """
 
@@ -46,13 +47,15 @@ class GridFileSystem(Names):
         **kwargs: Any,
     ) -> None:
         super().__init__(**kwargs)
-        told = None if config is None else os.fspath(config)
-        self._config = find_client_config(told, os.environ).absolute()
+        given = None if config is None else os.fspath(config)
+        self._config = find_client_config(given, os.environ).absolute()
         self._timeout_seconds = timeout_seconds
 
     @property
     def grid(self) -> Grid:
-        """For what fsspec has no words for. Others in this process use it, too: leave it open."""
+        """The underlying client, for operations that fsspec lacks. It is shared, so do not close
+        it.
+        """
         return connected(self._config, self._timeout_seconds)
 
     @property
@@ -85,9 +88,10 @@ class GridFileSystem(Names):
         cache_type: str | None = None,
         **choices: Any,
     ) -> Any:
-        """
-        :param cache_type: to read through one of fsspec's caches; there is no need to.
-        :param choices: of a new file, as of :meth:`filegrid.client.GridClient.open_write`.
+        """Open a file in binary mode.
+
+        :param cache_type: one of fsspec's caches to read through. None is needed.
+        :param choices: options for a new file; see :meth:`filegrid.client.GridClient.open_write`.
         """
         path, client = self._strip_protocol(path), self.grid.client
         if mode == "rb":
@@ -111,8 +115,10 @@ class GridFileSystem(Names):
             choices["overwrite"] = choices["overwrite"] and mode == "wb"
             begin = partial(client.open_write, path, **choices)
         else:
-            raise ValueError(f"files are opened to read, write or append, not as {mode!r}")
-        upload = self._run(partial(make, client, path, begin))
+            raise ValueError(
+                f"unsupported mode {mode!r}; open the file for reading, writing or appending"
+            )
+        upload = self._run(partial(create_with_parents, client, path, begin))
         kind = GridWriter if autocommit else TransactionFile
         return kind(self.grid.runner, upload, path, mode)
 
@@ -131,7 +137,7 @@ class GridFileSystem(Names):
         on_error: str = "return",
         **kwargs: Any,
     ) -> list[Any]:
-        """All at once; `max_gap` is of no use."""
+        """Read several byte ranges concurrently. `max_gap` is ignored."""
         starts = starts if isinstance(starts, list) else [starts] * len(paths)
         ends = ends if isinstance(ends, list) else [ends] * len(paths)
         names = map(self._strip_protocol, paths)
@@ -153,7 +159,7 @@ class GridFileSystem(Names):
         datas = self.cat_ranges(paths, kwargs.get("start"), kwargs.get("end"))
         for name, data in zip(paths, datas, strict=True):
             if isinstance(data, IsAFolder) and recursive:
-                continue  # what is in it comes by itself
+                continue  # its files are listed separately
             if isinstance(data, GridError) and on_error == "raise":
                 raise data
             if on_error == "return" or not isinstance(data, GridError):
@@ -177,7 +183,9 @@ class GridFileSystem(Names):
 
     async def _write(self, path: AnyPath, value: Any, **choices: Any) -> object:
         name, client = self._strip_protocol(path), self.grid.client
-        return await make(client, name, partial(client.write_bytes, name, value, **choices))
+        return await create_with_parents(
+            client, name, partial(client.write_bytes, name, value, **choices)
+        )
 
     def get_file(
         self,
@@ -206,7 +214,7 @@ class GridFileSystem(Names):
         maxdepth: int | None = None,
         **kwargs: Any,
     ) -> None:
-        """Many files at the same time."""
+        """Download files concurrently."""
         verb = partial(download, **options.select(kwargs, options.GET))
         pairs = plan(self, rpath, LocalFileSystem(), lpath, recursive, maxdepth)
         self._run(partial(transfer_all, self.grid.client, verb, pairs, callback))
@@ -239,7 +247,7 @@ class GridFileSystem(Names):
         mode: str = "overwrite",
         **choices: Any,
     ) -> None:
-        """Many files at the same time."""
+        """Upload files concurrently."""
         choices = options.select(options.with_mode(mode, choices), options.PUT)
         pairs = plan(LocalFileSystem(), lpath, self, rpath, recursive, maxdepth)
         if not self._intrans:

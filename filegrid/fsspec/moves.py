@@ -8,13 +8,21 @@ from typing import Any
 
 from filegrid.client import GridClient
 from filegrid.errors import InvalidRequest
-from filegrid.fsspec.operations import do_all, list_below, make, remove_deepest_first, remove_empty
+from filegrid.fsspec.operations import (
+    create_with_parents,
+    do_all,
+    list_below,
+    remove_deepest_first,
+    remove_empty,
+)
 from filegrid.fsspec.plans import Pairs
 
 
 async def rename(client: GridClient, source: str, target: str, **options: Any) -> None:
     """Rename a file or folder, creating the folders above `target`."""
-    await make(client, target, partial(client.rename, source, target, **options), source)
+    await create_with_parents(
+        client, target, partial(client.rename, source, target, **options), source
+    )
 
 
 async def with_contents(client: GridClient, pairs: Pairs, maxdepth: int | None) -> Pairs:

@@ -1,4 +1,4 @@
-"""The part of :class:`.filesystem.GridFileSystem` that moves no bytes."""
+"""The metadata operations of :class:`.filesystem.GridFileSystem`, which transfer no file data."""
 
 from __future__ import annotations
 
@@ -13,15 +13,20 @@ from filegrid.client import AnyPath, Grid, Stat, Work, path_text
 from filegrid.errors import InvalidPath, NoSuchPath, NotAFolder, Unavailable
 from filegrid.fsspec import options
 from filegrid.fsspec.moves import move_all, rename, with_contents
-from filegrid.fsspec.operations import list_below, look, make, remove_deepest_first
+from filegrid.fsspec.operations import (
+    create_with_parents,
+    list_below,
+    remove_deepest_first,
+    stat_following_links,
+)
 from filegrid.fsspec.plans import expand, goes_into, is_list, is_pattern, plan
 from filegrid.fsspec.transfers import duplicate, transfer_all
 
 T = TypeVar("T")
 
 
-class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
-    """Looks, finds, makes folders, copies, moves and removes."""
+class NamespaceOperations(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
+    """The fsspec methods that stat, list, create, copy, move and remove entries."""
 
     protocol = "filegrid"
     root_marker = "/"
@@ -41,12 +46,12 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         return self.grid.runner.run(work)
 
     def info(self, path: AnyPath, **kwargs: Any) -> dict[str, Any]:
-        """What `filegrid stat --json` prints, under the names that fsspec has for it.
+        """Return the fields of `filegrid stat --json`, under fsspec's names.
 
-        `mtime` is when the file was changed where it came from, if that is known, and `created`
-        when this version of it came into the grid.
+        `mtime` is the modification time of the file's source, if known. `created` is when this
+        version was stored in the grid.
         """
-        return _info(self._look(path))
+        return _info(self._stat(path))
 
     def ls(self, path: AnyPath, detail: bool = True, **kwargs: Any) -> list[Any]:
         found = self._run(partial(list_below, self.grid.client, self._strip_protocol(path), 1))
@@ -66,7 +71,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         try:
             found = self._run(partial(list_below, self.grid.client, top, maxdepth))
             if withdirs:
-                found.append(self._look(top))
+                found.append(self._stat(top))
         except (NoSuchPath, NotAFolder):
             found = []
         infos = {stat.path: _info(stat) for stat in found if withdirs or not stat.is_folder}
@@ -93,8 +98,11 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         on_error: Any = "omit",
         **kwargs: Any,
     ) -> Iterator[Any]:
-        """:raises Unavailable: also with "omit", which is for folders that cannot be looked into:
-        half a listing must not look like a whole one."""
+        """Walk a folder tree, like :func:`os.walk`.
+
+        :raises Unavailable: even with ``on_error="omit"``, which only skips unreadable folders. A
+            partial listing must not look complete.
+        """
         on_error = _omit if on_error == "omit" else on_error
         yield from super().walk(path, maxdepth, topdown, on_error, **kwargs)
 
@@ -111,7 +119,10 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         return sum(sizes.values()) if total else sizes
 
     def exists(self, path: AnyPath, **kwargs: Any) -> bool:
-        """:raises GridError: where that cannot be known now; fsspec's own answer would be no."""
+        """Return whether a path exists.
+
+        :raises GridError: if the grid cannot answer. fsspec's default would return False instead.
+        """
         return self._kind(path) is not None
 
     def isdir(self, path: AnyPath) -> bool:
@@ -122,20 +133,22 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
 
     def _kind(self, path: AnyPath) -> str | None:
         try:
-            return self._look(path).kind
+            return self._stat(path).kind
         except (NoSuchPath, NotAFolder, InvalidPath):
             return None
 
-    def _look(self, path: AnyPath) -> Stat:
-        return self._run(partial(look, self.grid.client, self._strip_protocol(path)))
+    def _stat(self, path: AnyPath) -> Stat:
+        return self._run(
+            partial(stat_following_links, self.grid.client, self._strip_protocol(path))
+        )
 
     def checksum(self, path: AnyPath) -> int:
-        """The digest of a file, as a number."""
-        return int(self._look(path).digest or "0", 16)
+        """Return the digest of a file as an integer."""
+        return int(self._stat(path).digest or "0", 16)
 
     def ukey(self, path: AnyPath) -> str:
-        """Names this version of the contents."""
-        return self._look(path).content_id.hex()
+        """Return a string that identifies the current version of a file's contents."""
+        return self._stat(path).content_id.hex()
 
     def created(self, path: AnyPath) -> datetime:
         return datetime.fromtimestamp(self.info(path)["created"], timezone.utc)
@@ -146,7 +159,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
     def mkdir(self, path: AnyPath, create_parents: bool = True, **kwargs: Any) -> None:
         folder, client = self._strip_protocol(path), self.grid.client
         if create_parents:
-            self._run(partial(make, client, folder, partial(client.mkdir, folder)))
+            self._run(partial(create_with_parents, client, folder, partial(client.mkdir, folder)))
         else:
             self.grid.mkdir(folder)
 
@@ -157,7 +170,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
             self.mkdir(path)
 
     def cp_file(self, path1: AnyPath, path2: AnyPath, **kwargs: Any) -> None:
-        """No byte is moved."""
+        """Copy one file within the grid, without transferring its data."""
         source, target = self._strip_protocol(path1), self._strip_protocol(path2)
         chosen = options.select(kwargs, options.COPY)
         self._run(partial(duplicate, self.grid.client, source, target, **chosen))
@@ -171,7 +184,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
         on_error: str | None = None,
         **kwargs: Any,
     ) -> None:
-        """Many files at the same time; no byte is moved."""
+        """Copy files concurrently within the grid, without transferring their data."""
         verb = partial(duplicate, **options.select(kwargs, options.COPY))
         pairs = plan(self, path1, self, path2, recursive, maxdepth)
         skip = (on_error or ("ignore" if recursive else "raise")) == "ignore"
@@ -201,7 +214,7 @@ class Names(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no types
             if source != target and goes_into(path1 if is_folder else source, self, path2):
                 target = f"{target.rstrip('/')}/{source.rpartition('/')[2]}"
             if source == target:
-                self._look(source)  # it must exist
+                self._stat(source)  # it must exist
                 return
             if not (is_folder and self.isdir(target)):
                 self._run(partial(rename, client, source, target, **chosen))

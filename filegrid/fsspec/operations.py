@@ -1,4 +1,4 @@
-"""What fsspec wants done that is more than one verb of the client, as coroutines on its reactor."""
+"""The fsspec operations that take several client calls, as coroutines for the client's reactor."""
 
 from __future__ import annotations
 
@@ -14,36 +14,36 @@ from filegrid.errors import FolderNotEmpty, GridError, NoSuchPath, NotAFolder, U
 T = TypeVar("T")
 
 Range: TypeAlias = tuple[str, int | None, int | None]
-"""A path, and from where to where in the file, as in a slice of Python."""
+"""A path, and the start and end of a byte range with the semantics of a Python slice."""
 
 
-async def look(client: GridClient, path: str) -> Stat:
-    """What has this path; of a link, what it leads to."""
+async def stat_following_links(client: GridClient, path: str) -> Stat:
+    """Return the stat of a path, following a symbolic link to a file."""
     return await _followed(client, await client.stat(path))
 
 
 async def list_below(client: GridClient, path: str, levels: int | None = None) -> list[Stat]:
-    """What is in a folder, and in those in it; or a file alone. Links count as :func:`look` says.
+    """List a folder recursively, or return a single file. Symbolic links to files are followed.
 
-    :param levels: how deep to look; 1 for the folder itself, None for all.
+    :param levels: the depth to list: 1 for the folder's own entries, or None for no limit.
     """
     found: list[Stat] = []
-    most = None if levels is None else path.rstrip("/").count("/") + levels
+    max_depth = None if levels is None else path.rstrip("/").count("/") + levels
 
     async def visit(folder: str, deeper: list[str]) -> None:
         try:
             async for entry in client.listdir(folder):
                 found.append(await _followed(client, entry) if entry.target else entry)
-                if entry.is_folder and (most is None or entry.path.count("/") < most):
+                if entry.is_folder and (max_depth is None or entry.path.count("/") < max_depth):
                     deeper.append(entry.path)
         except (NoSuchPath, NotAFolder):
-            if folder == path:  # any other was removed meanwhile
+            if folder == path:  # a subfolder may have been removed meanwhile
                 raise
 
     try:
         await visit_all([path], visit)
     except NotAFolder:
-        return [await look(client, path)]
+        return [await stat_following_links(client, path)]
     return found
 
 
@@ -54,13 +54,15 @@ async def _followed(client: GridClient, stat: Stat) -> Stat:
         content = await client.open_read(stat.path)
     except Unavailable:
         raise
-    except GridError:  # it leads nowhere, or to a folder
+    except GridError:  # the link is dangling, or points to a folder
         return stat
     return content.stat._replace(path=stat.path, target=stat.target)
 
 
 async def read_ranges(client: GridClient, ranges: Sequence[Range]) -> list[bytes | GridError]:
-    """The bytes of each, or why they cannot be had. Those of one file are of one version of it."""
+    """Return the bytes or the error of each range. All ranges of a file come from the same
+    version.
+    """
     found: list[bytes | GridError] = [b""] * len(ranges)
     of_path: dict[str, list[int]] = {}
     for number, (path, _, _) in enumerate(ranges):
@@ -90,11 +92,12 @@ async def read_ranges(client: GridClient, ranges: Sequence[Range]) -> list[bytes
     return found
 
 
-async def make(client: GridClient, path: str, work: Work[T], source: str = "") -> T:
-    """Do `work`, which makes `path`. The folders above it are made where they are missing, as
-    whoever is used to object stores expects.
+async def create_with_parents(client: GridClient, path: str, work: Work[T], source: str = "") -> T:
+    """Run `work`, which creates `path`. Missing parent folders are created, as object store users
+    expect.
 
-    :param source: of which it is made; that has to be there.
+    :param source: the source of a copy or move. Its missing folders are an error, and are not
+        created.
     """
     try:
         return await work()
@@ -106,7 +109,7 @@ async def make(client: GridClient, path: str, work: Work[T], source: str = "") -
 
 
 async def remove_empty(client: GridClient, path: str) -> None:
-    """A file, or a folder if nothing is in it."""
+    """Remove a file or an empty folder. A folder that is not empty is left alone."""
     with suppress(FolderNotEmpty):
         await client.remove(path)
 
@@ -124,7 +127,7 @@ def _depth(path: str) -> int:
 
 
 async def do_all(works: Iterable[Work[object]]) -> None:
-    """Some at a time; the first error ends all."""
+    """Run operations with bounded concurrency. The first error cancels the rest."""
 
     async def one(work: Work[object]) -> None:
         await work()

@@ -12,7 +12,7 @@ from fsspec.callbacks import DEFAULT_CALLBACK
 
 from filegrid.client import GridClient
 from filegrid.client.local.folders import make_folders
-from filegrid.fsspec.operations import do_all, look, make
+from filegrid.fsspec.operations import create_with_parents, do_all, stat_following_links
 from filegrid.fsspec.plans import Pairs
 
 
@@ -34,14 +34,14 @@ async def upload(
         return
     callback.set_size(info.st_size)
     choices["moved"] = callback.relative_update
-    await make(client, path, partial(client.put, local, path, **choices))
+    await create_with_parents(client, path, partial(client.put, local, path, **choices))
 
 
 async def download(
     client: GridClient, path: str, target: Any, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
     """To a file of this machine; of a folder, only itself."""
-    stat, local = await look(client, path), Path(target)
+    stat, local = await stat_following_links(client, path), Path(target)
     folder = local if stat.is_folder else local.parent
     await client.runtime.threads.run(make_folders, folder)
     if not stat.is_folder:
@@ -53,11 +53,11 @@ async def duplicate(
     client: GridClient, source: str, target: str, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
     """Within the grid, which moves no byte; of a folder, only itself."""
-    if (await look(client, source)).is_folder:
+    if (await stat_following_links(client, source)).is_folder:
         await client.mkdir(target, parents=True)
     else:
         work = partial(client.copy, source, target, **choices)
-        await make(client, target, work, source)
+        await create_with_parents(client, target, work, source)
 
 
 async def transfer_all(

@@ -18,7 +18,7 @@ from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.status_request import STATUS_TIMEOUT_SECONDS, StatusPoller
 from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.monitoring.exposition import CONTENT_TYPE, exposition
-from filegrid.monitoring.process import process_figures
+from filegrid.monitoring.process import process_metrics
 
 T = TypeVar("T")
 
@@ -65,7 +65,7 @@ class MetricsEndpoint:
         if len(self._known) >= MAX_CACHED_CALLERS:
             self._known.clear()
         self._known[caller] = now
-        body = exposition([*grid_metrics(status), *self._latencies.families(), *process_figures()])
+        body = exposition([*grid_metrics(status), *self._latencies.families(), *process_metrics()])
         return Answer(headers=[("Content-Type", CONTENT_TYPE)], body=body)
 
     async def _authenticate(self, request: Request) -> None:

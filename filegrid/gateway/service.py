@@ -19,7 +19,7 @@ from filegrid.gateway.callers import Callers
 from filegrid.gateway.latencies import Latencies
 from filegrid.gateway.s3.router import S3Router
 from filegrid.gateway.web import WebRouter
-from filegrid.http.connection import Connection, make_room
+from filegrid.http.connection import Connection, close_oldest_idle
 from filegrid.http.messages import Answer, Request
 from filegrid.model import Identity
 from filegrid.net.tasks import shielded
@@ -127,7 +127,7 @@ class Gateway:
 
         :raises Busy: if the connection limit is reached and no connection is idle.
         """
-        if len(self._connections) >= MAX_CONNECTIONS and not make_room(self._connections):
+        if len(self._connections) >= MAX_CONNECTIONS and not close_oldest_idle(self._connections):
             raise Busy(
                 f"the gateway has reached its limit of {MAX_CONNECTIONS} active connections",
                 advice="run more gateways",

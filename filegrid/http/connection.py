@@ -1,9 +1,9 @@
-"""One connection of a client: its requests, one after the other, and their answers.
+"""Serve the requests of one HTTP connection, one at a time.
 
-A coroutine goes from request to request and is cancelled when the client goes, and with it the
-handler that is under way. Nothing is read ahead of the handler but what came with the last piece:
-:data:`HELD_BYTES` and one batch of the transport. Nothing is made ahead of a slow client but what
-the transport holds: 256 KiB.
+One coroutine handles all requests. When the client disconnects, it is cancelled together with the
+running handler. Backpressure bounds memory in both directions: at most :data:`MAX_BUFFERED_BYTES`
+plus one transport batch is read ahead of the handler, and the transport buffers at most 256 KiB for
+a slow client.
 """
 
 from __future__ import annotations
@@ -32,21 +32,26 @@ from filegrid.runtime import Bytes
 from filegrid.trace import Trace, enter, part
 
 IDLE_SECONDS = 75.0
-"""Between two requests; balancers reuse connections for a minute."""
+"""The idle timeout between requests. It exceeds the minute for which load balancers reuse
+connections.
+"""
 HEAD_SECONDS = 20.0
-"""For all headers of a request, from its first byte on."""
+"""The timeout for all headers of a request, counted from its first byte."""
 BODY_SECONDS = 60.0
-"""That a body may keep its handler waiting; it earns a second more, up to this, with each
-:data:`SLOW_BYTES`. Whoever is slower for long holds his place for nothing."""
+"""The time budget for waiting on a request body. Every :data:`SLOW_BYTES` received add one second,
+up to this limit, so a client that stays below that rate is disconnected.
+"""
 SLOW_BYTES = 1024
-TAKE_SECONDS = 120.0
-TAKE_BYTES = 128 * 1024
-"""Whoever takes less in so long holds his place for nothing."""
+SEND_SECONDS = 120.0
+MIN_SEND_BYTES = 128 * 1024
+"""A client that reads less than this within :data:`SEND_SECONDS` is disconnected."""
 
-HELD_BYTES = 64 * 1024
-"""Not taken by a handler, from which on nothing more is read from the client."""
-DROPPED_BYTES = 256 * 1024
-"""Of a body that its handler did not want: more costs more than a new connection."""
+MAX_BUFFERED_BYTES = 64 * 1024
+"""The amount of unconsumed input at which reading from the client pauses."""
+MAX_DISCARD_BYTES = 256 * 1024
+"""The largest unread body that is discarded to keep the connection. Beyond it, reconnecting is
+cheaper.
+"""
 
 _NO_BODY = (204, 304)
 _log = Logger()
@@ -54,16 +59,16 @@ _log = Logger()
 
 @implementer(IPushProducer, IHalfCloseableProtocol)
 class Connection(Protocol):
-    """The server's end.
+    """The server side of an HTTP/1.1 connection.
 
-    :param handler: answers each request.
-    :param wall_seconds: for the Date header.
-    :param peer: HOST:PORT of the client.
-    :param identity: of its certificate, if it showed one.
-    :param gone: called once the connection is over.
-    :param tracer: gives each request an id, which its answer has as well.
-    :param told: what the log may have of a request.
-    :ivar is_idle: whether no request is under way.
+    :param handler: handles each request.
+    :param wall_seconds: returns the time for the Date header.
+    :param peer: the client's HOST:PORT.
+    :param identity: the identity in the client's certificate, if it presented one.
+    :param gone: called when the connection has closed.
+    :param tracer: assigns each request an id, which is also sent in the response.
+    :param describe: returns the description of a request for the log.
+    :ivar is_idle: whether no request is in flight.
     """
 
     def __init__(
@@ -76,7 +81,7 @@ class Connection(Protocol):
         gone: Callable[[Connection], None] = lambda _: None,
         *,
         tracer: Tracer | None = None,
-        told: Callable[[Request], str] = lambda request: request.method,
+        describe: Callable[[Request], str] = lambda request: request.method,
     ) -> None:
         self.clock = clock
         self._wall_seconds = wall_seconds
@@ -85,19 +90,19 @@ class Connection(Protocol):
         self._identity = identity
         self._gone = gone
         self._tracer = tracer or Tracer()
-        self._told = told
+        self._describe = describe
         self._trace: Trace | None = None
         self._parser = Parser()
-        self._arrival: Deferred[None] | None = None  # somebody waits for bytes
-        self._room: Deferred[None] | None = None  # the transport is full
+        self._arrival: Deferred[None] | None = None  # set while waiting for input
+        self._writable: Deferred[None] | None = None  # set while the transport's buffer is full
         self._paused = False
-        self._heard_all = False  # no more bytes will come, but the client still listens
+        self._input_closed = False  # the client has half-closed the connection
         self.is_idle = True
         self._stopping = False
         self._serving: Deferred[None] | None = None
-        self._out: Any = None  # Transport, until the connection is lost
+        self._out: Any = None  # the transport, until the connection is lost
 
-    # What the transport calls.
+    # Transport callbacks
 
     def connectionMade(self) -> None:
         transport: Any = self.transport
@@ -111,19 +116,25 @@ class Connection(Protocol):
         arrival, self._arrival = self._arrival, None
         if arrival is not None:
             arrival.callback(None)
-        if self._parser.held_bytes >= HELD_BYTES and not self._paused and self._out is not None:
+        if (
+            self._parser.held_bytes >= MAX_BUFFERED_BYTES
+            and not self._paused
+            and self._out is not None
+        ):
             self._paused = True
             self._out.pauseProducing()
 
     def readConnectionLost(self) -> None:
-        """The client has sent all that it will; what it asked for is still answered."""
-        self._heard_all = True
+        """Handle a half-close by the client. Requests already received still get their
+        responses.
+        """
+        self._input_closed = True
         arrival, self._arrival = self._arrival, None
         if arrival is not None:
             arrival.errback(_cut_short())
 
     def writeConnectionLost(self) -> None:
-        """Only we end our side, and the whole connection with it."""
+        """Do nothing: the server never half-closes a connection."""
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._out = None
@@ -132,31 +143,31 @@ class Connection(Protocol):
         self._gone(self)
 
     def pauseProducing(self) -> None:
-        if self._room is None:
-            self._room = Deferred()
+        if self._writable is None:
+            self._writable = Deferred()
 
     def resumeProducing(self) -> None:
-        room, self._room = self._room, None
-        if room is not None and not room.called:
-            room.callback(None)
+        writable, self._writable = self._writable, None
+        if writable is not None and not writable.called:
+            writable.callback(None)
 
     def stopProducing(self) -> None:
-        """The connection is gone; connectionLost says so."""
+        """Do nothing: :meth:`connectionLost` handles the disconnect."""
 
-    # What the server calls.
+    # Shutdown
 
     def stop(self) -> None:
-        """Take no further request, and end once the one that is under way is answered."""
+        """Accept no more requests, and close the connection after the current response."""
         self._stopping = True
         if self.is_idle:
             self._end()
 
     def abort(self) -> None:
-        """End at once, with what is under way."""
+        """Close the connection immediately, cancelling any request in flight."""
         if self._out is not None:
             self._out.abortConnection()
 
-    # From request to request.
+    # Request loop
 
     async def _serve(self) -> None:
         keeps = True
@@ -174,7 +185,9 @@ class Connection(Protocol):
         self._end()
 
     async def _next_head(self) -> Head | None:
-        """None where no request comes any more."""
+        """Return the head of the next request, or None if the client is idle too long or has
+        closed.
+        """
         try:
             if not self._parser.is_within:
                 await self.arrival(IDLE_SECONDS)
@@ -184,14 +197,16 @@ class Connection(Protocol):
         try:
             event = await self.event(lambda: latest_at - self.clock.seconds())
         except TimeoutError:
-            raise HttpError(408, f"the headers took longer than {HEAD_SECONDS:.0f} s") from None
+            raise HttpError(
+                408, f"the request headers did not arrive within {HEAD_SECONDS:.0f} s"
+            ) from None
         assert isinstance(event, Head)
         return event
 
     async def _exchange(self, head: Head) -> bool:
-        """Answer one request; whether another one may follow."""
+        """Handle one request, and return whether the connection can be reused."""
         self._trace = trace = self._tracer.begin()
-        enter(trace)  # up to the next request
+        enter(trace)  # current until the next request
         body = _Body(self, head, trace)
         request = Request(
             method=head.method,
@@ -205,7 +220,7 @@ class Connection(Protocol):
             return await self._answer(request, head, body)
         finally:
             seconds = trace.now() - trace.began_at
-            self._tracer.end(trace, seconds, self._told(request), self._identity or self._peer)
+            self._tracer.end(trace, seconds, self._describe(request), self._identity or self._peer)
             self._trace = None
 
     async def _answer(self, request: Request, head: Head, body: _Body) -> bool:
@@ -216,21 +231,21 @@ class Connection(Protocol):
         except CancelledError:
             if self._out is None:
                 raise
-            answer = answer_to(HttpError(503, "it was given up; try again"))
+            answer = answer_to(HttpError(503, "the request was cancelled; try again"))
         except Exception:
-            _log.failure("{method} was not answered: a bug", method=head.method)
-            answer = answer_to(HttpError(500, "a fault of this server; its log has more"))
+            _log.failure("unexpected error while handling a {method} request", method=head.method)
+            answer = answer_to(HttpError(500, "internal server error; see the server's log"))
         keeps = head.keeps and body.can_be_dropped and not self._stopping
-        # A page that is told of news waits for them, and may do so for days.
+        # An event stream may wait for days, which must not count as a slow request.
         waits = ("Content-Type", "text/event-stream") in answer.headers
-        with part("no news", is_others=True) if waits else nullcontext():
+        with part("event stream", is_others=True) if waits else nullcontext():
             sent = await self._send(head, answer, keeps=keeps)
         return keeps and sent and await body.drop()
 
-    # Out.
+    # Output
 
     async def _send(self, head: Head | None, answer: Answer, *, keeps: bool) -> bool:
-        """Whether all was sent as it was announced; the connection is aborted otherwise."""
+        """Send a response. Return whether it was complete; if not, the connection is aborted."""
         body = answer.body
         if isinstance(body, (bytes, bytearray, memoryview)):
             length = len(body) if answer.length is None else answer.length
@@ -238,7 +253,7 @@ class Connection(Protocol):
             assert head_alone or length == len(body)
             begin = self._begin(answer, length, keeps=keeps, chunked=False)
             self._write([begin] if head_alone else [begin, body])
-            await self._taken()
+            await self._drain()
             return True
         try:
             return await self._send_pieces(head, answer, body, keeps=keeps)
@@ -261,20 +276,24 @@ class Connection(Protocol):
                 if left is not None:
                     left -= len(piece)
                     if left < 0:
-                        raise RuntimeError("an answer is longer than it was said to be")
+                        raise RuntimeError("the response body is longer than its declared length")
                 if piece:
                     self._write([b"%x\r\n" % len(piece), piece, b"\r\n"] if chunked else [piece])
-                    await self._taken()
+                    await self._drain()
             if left:
-                raise RuntimeError(f"an answer is {left} bytes shorter than it was said to be")
+                raise RuntimeError(
+                    f"the response body is {left} bytes shorter than its declared length"
+                )
         except CancelledError:
             raise
         except Exception as error:
-            # The status is out: only a broken connection still says that this is not all.
+            # The status was already sent, so only an aborted connection can signal the failure.
             if isinstance(error, (GridError, HttpError)):
-                _log.warn("an answer to {peer} broke off: {error}", peer=self._peer, error=error)
+                _log.warn("aborted a response to {peer}: {error}", peer=self._peer, error=error)
             else:
-                _log.failure("an answer to {peer} broke off: a bug", peer=self._peer)
+                _log.failure(
+                    "aborted a response to {peer} after an unexpected error", peer=self._peer
+                )
             self.abort()
             return False
         if chunked:
@@ -304,20 +323,22 @@ class Connection(Protocol):
         if self._trace is not None:
             self._trace.moved_bytes += sum(map(len, pieces))
 
-    async def _taken(self) -> None:
-        """Return once the transport has room for more."""
-        while self._room is not None:
+    async def _drain(self) -> None:
+        """Wait until the transport can accept more data. Abort the connection if the client is too
+        slow.
+        """
+        while self._writable is not None:
             unsent_bytes = self._out.unsent_bytes if self._out is not None else 0
             try:
                 with part("client", is_others=True):
-                    await self._room.addTimeout(TAKE_SECONDS, self.clock)
+                    await self._writable.addTimeout(SEND_SECONDS, self.clock)
             except TimeoutError:
-                if self._out is None or unsent_bytes - self._out.unsent_bytes < TAKE_BYTES:
+                if self._out is None or unsent_bytes - self._out.unsent_bytes < MIN_SEND_BYTES:
                     self.abort()
                     raise CancelledError from None
-                self._room = Deferred()  # it is slow, but there may be much for it
+                self._writable = Deferred()  # the client is slow, but still reading
 
-    def say_continue(self) -> None:
+    def send_continue(self) -> None:
         self._write([b"HTTP/1.1 100 Continue\r\n\r\n"])
 
     def _end(self) -> None:
@@ -327,33 +348,35 @@ class Connection(Protocol):
 
     def _broken(self, failure: Failure) -> None:
         if not failure.check(CancelledError):
-            _log.failure("the connection of {peer} is broken: a bug", failure, peer=self._peer)
+            _log.failure("unexpected error on the connection from {peer}", failure, peer=self._peer)
         self.abort()
 
-    # In.
+    # Input
 
     @property
     def has_excess(self) -> bool:
-        """As of the parser."""
+        """Whether the buffered input cannot be the start of a request. See
+        :attr:`.Parser.has_excess`.
+        """
         return self._parser.has_excess
 
     def take(self) -> Event | None:
-        """The next event of the parser, where it is here already: many pieces come at once."""
+        """Return the parser's next event without waiting, or None if more input is needed."""
         return self._parser.next()
 
     async def event(self, left_seconds: Callable[[], float]) -> Event:
-        """The next event of the parser.
+        """Wait for the parser's next event.
 
-        :raises TimeoutError: where nothing comes in the time that is left.
+        :raises TimeoutError: if no input arrives in the remaining time.
         """
         while (event := self._parser.next()) is None:
             await self.arrival(left_seconds())
         return event
 
     async def arrival(self, seconds: float) -> None:
-        """Return once bytes have come.
+        """Wait for more input.
 
-        :raises HttpError: where none will.
+        :raises HttpError: if the client has closed its side.
         """
         if self._out is None:
             raise CancelledError
@@ -362,7 +385,7 @@ class Connection(Protocol):
             self._out.resumeProducing()
             if self._parser.held_bytes:
                 return
-        if self._heard_all:
+        if self._input_closed:
             raise _cut_short()
         self._arrival = arriving = Deferred[None]()
         try:
@@ -372,7 +395,7 @@ class Connection(Protocol):
 
 
 class _Body:
-    """:class:`filegrid.http.messages.Body` of the request that is under way."""
+    """The :class:`filegrid.http.messages.Body` of the current request."""
 
     def __init__(self, connection: Connection, head: Head, trace: Trace) -> None:
         self._trace = trace
@@ -381,7 +404,7 @@ class _Body:
         self._waits = head.waits
         self._ended = False
         self._failed: HttpError | None = None
-        self._patience_seconds = BODY_SECONDS
+        self._budget_seconds = BODY_SECONDS
         self._taken_bytes = 0
 
     async def next(self) -> Bytes:
@@ -391,7 +414,7 @@ class _Body:
             return b""
         if self._waits:
             self._waits = False
-            self._connection.say_continue()
+            self._connection.send_continue()
         try:
             event = self._connection.take()
             if event is None:
@@ -401,41 +424,43 @@ class _Body:
             raise
         if event is END:
             if self.length and self._connection.has_excess:
-                self._failed = HttpError(400, "the body is longer than Content-Length says")
+                self._failed = HttpError(400, "the request body is longer than its Content-Length")
                 raise self._failed
             self._ended = True
             return b""
         assert isinstance(event, memoryview)
         self._taken_bytes += len(event)
         self._trace.moved_bytes += len(event)
-        earned = self._patience_seconds + len(event) / SLOW_BYTES
-        self._patience_seconds = min(BODY_SECONDS, earned)
+        earned = self._budget_seconds + len(event) / SLOW_BYTES
+        self._budget_seconds = min(BODY_SECONDS, earned)
         return event
 
     async def _wait(self) -> Event:
-        """For what has not come yet."""
+        """Wait for more of the body, charging the wait to the time budget."""
         clock = self._connection.clock
         since = clock.seconds()
-        latest_at = since + self._patience_seconds
+        latest_at = since + self._budget_seconds
         try:
             with part("client", is_others=True):
                 event = await self._connection.event(lambda: latest_at - clock.seconds())
         except TimeoutError:
-            raise HttpError(408, "the body comes too slowly") from None
-        self._patience_seconds -= clock.seconds() - since
+            raise HttpError(408, "the request body is arriving too slowly") from None
+        self._budget_seconds -= clock.seconds() - since
         return event
 
     @property
     def can_be_dropped(self) -> bool:
-        """Whether what is left of it is worth reading for the next request's sake."""
+        """Whether the rest of the body is small enough to discard, so that the connection can be
+        reused.
+        """
         if self._ended:
             return True
         if self._waits or self._failed or self.length is None:
-            return False  # who was not told to go on may send the body, or leave it out
-        return self.length - self._taken_bytes <= DROPPED_BYTES
+            return False  # without "100 Continue", the client may or may not send the body
+        return self.length - self._taken_bytes <= MAX_DISCARD_BYTES
 
     async def drop(self) -> bool:
-        """Pass over the rest; whether that was possible."""
+        """Discard the rest of the body, and return whether that succeeded."""
         try:
             while await self.next():
                 pass
@@ -445,20 +470,20 @@ class _Body:
 
 
 def _cut_short() -> HttpError:
-    return HttpError(400, "the client ended its side before the request was whole")
+    return HttpError(400, "the client closed the connection before the request was complete")
 
 
-def make_room(connections: dict[Connection, None]) -> bool:
-    """End the oldest one that is idle; whether there was one."""
+def close_oldest_idle(connections: dict[Connection, None]) -> bool:
+    """Close the oldest idle connection. Return False if none is idle."""
     idle = next((one for one in connections if one.is_idle), None)
     if idle is None:
         return False
     idle.stop()
-    connections.pop(idle, None)  # its end may take seconds, in which the next one has to go
+    connections.pop(idle, None)  # closing may take seconds; do not pick it again
     return True
 
 
 @lru_cache(maxsize=8)
 def _date(second: int) -> str:
-    """Of the Date header; most answers share it with the one before."""
+    """Format the Date header. It is cached because many responses share a second."""
     return formatdate(second, usegmt=True)

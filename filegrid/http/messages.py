@@ -1,8 +1,8 @@
-"""What passes between a connection and whoever answers it: a request, and its answer.
+"""Requests, responses and the handler interface of the HTTP server.
 
 A handler is a coroutine function that takes a :class:`Request` and returns an :class:`Answer`. It
-runs as soon as the headers are there; the body comes while it runs, as fast as it is taken. When
-the client goes, the handler is cancelled. What it raises is answered by :func:`answer_to`.
+starts as soon as the headers have arrived, and reads the body at its own pace. It is cancelled if
+the client disconnects. :func:`answer_to` turns its errors into responses.
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ from filegrid.runtime import Bytes
 
 
 class Headers:
-    """The header fields of a request, as they came. Names are in lower case, values without the
-    space around them; each character stands for one byte (ISO 8859-1)."""
+    """The header fields of a request, in their original order.
+
+    Names are in lower case and values are stripped. Each character represents one byte (ISO
+    8859-1).
+    """
 
     __slots__ = ("_fields", "_values")
 
@@ -37,34 +40,37 @@ class Headers:
         return name in self._values
 
     def all(self, name: str) -> list[str]:
-        """The values of each field of this name, in order."""
+        """Return the values of all fields with this name, in order."""
         return list(self._values.get(name, ()))
 
     def get(self, name: str) -> str | None:
-        """The same as one value, joined by commas (RFC 9110, 5.3); None where there is none."""
+        """Return the values of a field joined by commas (RFC 9110, 5.3), or None if it is
+        absent.
+        """
         found = self._values.get(name)
         return ", ".join(found) if found else None
 
 
 class Body(Protocol):
-    """The body of a request, taken in order and once.
+    """A request body, which is read once and in order.
 
-    :ivar length: in bytes, as the client said; None where it did not.
+    :ivar length: the declared length in bytes, or None if the client declared none.
     """
 
     @property
     def length(self) -> int | None: ...
 
     async def next(self) -> Bytes:
-        """The next bytes, half a mebibyte at most, which are the caller's to keep; empty at the
-        end, which is there only once all that was announced has come.
+        """Return the next piece of at most 512 KiB, which the caller may keep.
 
-        :raises HttpError: where the client breaks off what it sends, or takes too long.
+        An empty result means that the whole declared body has arrived.
+
+        :raises HttpError: if the client disconnects or is too slow.
         """
 
 
 class BytesBody:
-    """A body that is in memory, in these pieces; an empty body by default."""
+    """An in-memory body that consists of the given pieces."""
 
     def __init__(self, *pieces: Bytes, length: int | None = None) -> None:
         self._pieces = [piece for piece in pieces if piece]
@@ -76,7 +82,7 @@ class BytesBody:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """What a client asks."""
+    """An HTTP request."""
 
     method: str
     target: bytes
@@ -84,9 +90,9 @@ class Request:
     headers: Headers = field(default_factory=Headers)
     body: Body = field(default_factory=BytesBody)
     peer: str = ""
-    """HOST:PORT of the client, or of the balancer that it came through."""
+    """The HOST:PORT of the client, or of its load balancer."""
     identity: Identity | None = None
-    """Of the client's certificate, which is of this grid and valid; None where it showed none."""
+    """The identity in the client's verified grid certificate, or None if it presented none."""
 
     @property
     def path(self) -> bytes:
@@ -98,36 +104,40 @@ class Request:
 
 
 Pieces: TypeAlias = AsyncIterator[Bytes]
-"""A body that is made while it is sent. Where it is an asynchronous generator, it is closed in
-every case: its ``finally`` is the place to let go of what it holds."""
+"""A streamed response body. An asynchronous generator is always closed, so it can release resources
+in ``finally``.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What the client is told.
+    """An HTTP response.
 
-    Date, Content-Length, Transfer-Encoding and Connection are the connection's to say. To HEAD, all
-    but the body is sent; so a handler answers it as it would answer GET, or gives the length alone.
+    The connection adds Date, Content-Length, Transfer-Encoding and Connection. It omits the body
+    for HEAD, so a handler can treat HEAD like GET or give only the length.
     """
 
     status: int = 200
     headers: Sequence[tuple[str, str]] = ()
-    """Values as those of :class:`Headers`: see :func:`as_header` for text."""
+    """The response headers, with values encoded as in :class:`Headers`. Use :func:`as_header` for
+    text.
+    """
     body: Bytes | Pieces = b""
     length: int | None = None
-    """Of the body, where that is made while it is sent and its length is known. One that ends
-    earlier breaks the connection, so that no client takes a part for the whole."""
+    """The length of a streamed body, if known. If the body ends early, the connection is aborted so
+    that the client does not mistake it for complete.
+    """
 
 
 Handler: TypeAlias = Callable[[Request], Coroutine[Deferred[Any], Any, Answer]]
 
 
 class HttpError(Exception):
-    """What a handler raises to answer with a status of HTTP.
+    """An error that a handler raises to respond with an HTTP error status.
 
     :param status: 400 to 599.
-    :param what: what happened and what to do, in one line of text.
-    :param headers: of the answer.
+    :param what: one line that says what happened and how to fix it.
+    :param headers: additional response headers.
     """
 
     def __init__(self, status: int, what: str, headers: Sequence[tuple[str, str]] = ()) -> None:
@@ -137,32 +147,35 @@ class HttpError(Exception):
         self.headers = headers
 
 
-async def read_whole(body: Body, most_bytes: int) -> bytes:
-    """All of a short body.
+async def read_whole(body: Body, max_bytes: int) -> bytes:
+    """Read a small body into memory.
 
-    :raises HttpError: 413 where it is longer than `most_bytes`.
+    :raises HttpError: 413 if it is longer than `max_bytes`.
     """
-    too_long = HttpError(413, f"the body is longer than {most_bytes} bytes")
-    if body.length is not None and body.length > most_bytes:
+    too_long = HttpError(413, f"the body is longer than {max_bytes} bytes")
+    if body.length is not None and body.length > max_bytes:
         raise too_long
     whole = BytesIO()  # a list of one-byte pieces would keep every receive buffer alive
     while piece := await body.next():
-        most_bytes -= len(piece)
-        if most_bytes < 0:
+        max_bytes -= len(piece)
+        if max_bytes < 0:
             raise too_long
         whole.write(piece)
     return whole.getvalue()
 
 
 def as_header(text: str) -> str:
-    """A text of any characters as the value of a header: UTF-8, its control characters replaced,
-    since with a line's end a value could add headers of its own."""
+    """Encode text as a UTF-8 header value, replacing control characters to prevent header
+    injection.
+    """
     clean = "".join("\ufffd" if char < " " or char == "\x7f" else char for char in text)
     return clean.encode("utf-8", "replace").decode("latin-1")
 
 
 def from_header(value: str) -> str:
-    """The text that :func:`as_header` made a value of; what is no UTF-8 is taken as ISO 8859-1."""
+    """Decode a header value as UTF-8, falling back to ISO 8859-1. This reverses
+    :func:`as_header`.
+    """
     try:
         return value.encode("latin-1").decode()
     except UnicodeDecodeError:

@@ -1,8 +1,8 @@
-"""HTTP/1.1 as it comes in (RFC 9112): bytes, in any pieces, become heads and bodies of requests.
+"""An incremental parser for HTTP/1.1 requests (RFC 9112).
 
-Pure. What two programs could read in two ways is refused, since what stands between a client and
-this server may take it for another request: two lengths, a length and chunks, a line's end that is
-not CR LF, space before a colon, folded lines. docs/decisions/0008 says why this is no library.
+The parser does no I/O. To prevent request smuggling through a proxy, it rejects everything
+ambiguous: two lengths, a length with chunked encoding, line endings other than CR LF, space before
+a colon, and folded lines. docs/decisions/0008 explains why no library is used.
 """
 
 from __future__ import annotations
@@ -17,8 +17,9 @@ from filegrid.http.messages import Headers, HttpError
 from filegrid.runtime import Bytes
 
 MAX_HEAD_BYTES = 32 * 1024
-"""Of the request line and all headers; the longest presigned link with 8 KiB of metadata is half of
-it."""
+"""The limit on the request line plus headers. The longest presigned URL with 8 KiB of metadata
+needs half of it.
+"""
 MAX_FIELDS = 1000
 """Header fields in a request. Bounds the work of handlers that look up every field by name."""
 MAX_CHUNK_LINE_BYTES = 1024
@@ -37,23 +38,25 @@ _CHUNK_LINE = re.compile(rb"([0-9A-Fa-f]{1,15})[ \t]*(?:;[^\x00-\x08\x0a-\x1f\x7
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Head:
-    """All of a request but its body."""
+    """The request line and headers of a request."""
 
     method: str
     target: bytes
     headers: Headers
     length: int | None
-    """Of the body; None where it comes in chunks."""
+    """The length of the body, or None if it is chunked."""
     keeps: bool
     """Whether the client may send another request on this connection."""
     knows_chunks: bool
-    """Whether it reads HTTP/1.1: an answer of unknown length ends with the connection otherwise."""
+    """Whether the client speaks HTTP/1.1. If not, a response of unknown length ends by closing the
+    connection.
+    """
     waits: bool
-    """For "100 Continue", before it sends the body."""
+    """Whether the client waits for "100 Continue" before it sends the body."""
 
 
 class End:
-    """The body is whole."""
+    """The event that marks the end of a body."""
 
 
 END = End()
@@ -62,39 +65,41 @@ Event: TypeAlias = Head | memoryview | End
 
 
 class Parser:
-    """What came on one connection, and was not taken yet.
+    """The request parser and input buffer of one connection.
 
-    :ivar held_bytes: how much that is.
+    :ivar held_bytes: the number of buffered bytes that have not been parsed.
     """
 
     def __init__(self) -> None:
         self.held_bytes = 0
         self._held: deque[memoryview] = deque()
-        self._text = bytearray()  # of a head or a line that is not whole yet
-        self._left = 0  # of the body, or of its chunk
+        self._text = bytearray()  # an incomplete head or line
+        self._left = 0  # bytes remaining in the body or the current chunk
         self._chunked = False
         self._state: Callable[[], Event | None] = self._head
 
     @property
     def is_within(self) -> bool:
-        """Whether a request has begun that is not whole."""
+        """Whether an incomplete request has been received."""
         return self._state != self._head or bool(self._text or self._held)
 
     @property
     def has_excess(self) -> bool:
-        """Whether what is behind a body can be no request."""
+        """Whether the input buffered after a body cannot be the start of a request."""
         return bool(self._held) and not _BEGIN.match(self._held[0][:8])
 
     def feed(self, data: Bytes) -> None:
-        """Take what came; it is not copied, and must not change."""
+        """Buffer received data. It is not copied, so the caller must not modify it."""
         if data:
             self._held.append(memoryview(data))
             self.held_bytes += len(data)
 
     def next(self) -> Event | None:
-        """A head, then the pieces of its body, then :data:`END`; None where more has to come.
+        """Return the next event, or None if more input is needed.
 
-        :raises HttpError: where this is not HTTP/1.1; nothing can be read after it.
+        A request yields a :class:`Head`, the pieces of its body, and then :data:`END`.
+
+        :raises HttpError: if the input is not valid HTTP/1.1. The parser is unusable afterwards.
         """
         while self._held:
             event = self._state()
@@ -102,14 +107,14 @@ class Parser:
                 return event
         return self._state() if self._state in (self._identity, self._no_more) else None
 
-    # Each state takes from what is held, and says what that was, if anything.
+    # Parser states. Each consumes buffered input and may return an event.
 
     def _head(self) -> Head | None:
         text = self._until(b"\r\n\r\n", MAX_HEAD_BYTES, 431)
         if text is None and self._text.endswith((b"\n\n", b"\n\r\n")):
-            raise HttpError(400, "a line ends with CR LF")  # who sent this waits for an answer
+            raise HttpError(400, "header lines must end with CR LF")  # the client awaits a response
         if not text:
-            return None  # or only empty lines, which some clients send behind a body
+            return None  # incomplete, or the empty lines that some clients send after a body
         head = read_head(text)
         self._chunked = head.length is None
         self._left = head.length or 0
@@ -128,7 +133,7 @@ class Parser:
             return
         found = _CHUNK_LINE.fullmatch(text)
         if found is None:
-            raise HttpError(400, "a chunk of the body does not begin with its length")
+            raise HttpError(400, "a chunk of the body does not start with its length")
         self._left = int(found[1], 16)
         self._state = self._chunk if self._left else self._trailer
 
@@ -140,11 +145,11 @@ class Parser:
         return None
 
     def _trailer(self) -> None:
-        # What stands there is not wanted; each line counts against the same bound.
+        # Trailers are ignored, but all their lines count against one limit.
         text = self._until(b"\r\n", MAX_TRAILER_BYTES - self._left, 431)
         if text:
             if not _FIELD.fullmatch(text):
-                raise HttpError(400, "a field behind the body is malformed")
+                raise HttpError(400, "a trailer field is malformed")
             self._left += len(text) + 2
         elif text is not None:
             self._left = 0
@@ -155,7 +160,7 @@ class Parser:
         return END
 
     def _piece(self) -> memoryview | None:
-        """What there is of the body, or of a chunk."""
+        """Consume and return the next buffered piece of the body or the current chunk."""
         if not self._held:
             return None
         piece = self._held[0]
@@ -168,16 +173,18 @@ class Parser:
         self.held_bytes -= len(piece)
         return piece
 
-    def _until(self, end: bytes, most_bytes: int, status: int) -> bytes | None:
-        """The text before `end`, which is taken too; None where it is not whole yet."""
+    def _until(self, end: bytes, max_bytes: int, status: int) -> bytes | None:
+        """Consume input through the delimiter `end` and return the text before it, or None if
+        incomplete.
+        """
         piece = self._held.popleft()
         before = len(self._text)
-        self._text += piece[: max(0, most_bytes) + len(end) - before]
+        self._text += piece[: max(0, max_bytes) + len(end) - before]
         at = self._text.find(end, max(0, before - len(end) + 1))
         if at < 0:
             self.held_bytes -= len(piece)
-            if len(self._text) >= most_bytes + len(end):
-                raise HttpError(status, f"more than {most_bytes} bytes without an end")
+            if len(self._text) >= max_bytes + len(end):
+                raise HttpError(status, f"no line ending within the limit of {max_bytes} bytes")
             return None
         taken = at + len(end) - before
         self.held_bytes -= taken
@@ -189,16 +196,16 @@ class Parser:
 
 
 def read_head(text: bytes) -> Head:
-    """A request line and its headers, without the empty line behind them.
+    """Parse a request line and its headers, given without the final empty line.
 
-    :raises HttpError: where it is not such, or says what this server does not do.
+    :raises HttpError: if they are malformed or ask for an unsupported feature.
     """
     line, *lines = text.removeprefix(b"\r\n").split(b"\r\n")
     found = _REQUEST_LINE.fullmatch(line)
     if found is None:
-        raise HttpError(400, "this is no request of HTTP/1.1")
+        raise HttpError(400, "the request line is not valid HTTP/1.1")
     if found[3] != b"1":
-        raise HttpError(505, "HTTP/1.1 is spoken here")
+        raise HttpError(505, "this HTTP version is not supported; use HTTP/1.1")
     if len(lines) > MAX_FIELDS:
         raise HttpError(431, f"the request has more than {MAX_FIELDS} header fields")
     fields = []
@@ -211,13 +218,13 @@ def read_head(text: bytes) -> Head:
     headers = Headers(fields)
     is_old = found[4] == b"0"
     if len(headers.all("host")) != 1 and not is_old:
-        raise HttpError(400, "a request names its host once")
+        raise HttpError(400, "the request must have exactly one Host header")
     target = found[2]
     if not target.startswith(b"/") and (found[1], target) != (b"OPTIONS", b"*"):
         target, headers = _origin_form(target, headers)
     expected = headers.get("expect")
     if expected is not None and expected.lower() != "100-continue":
-        raise HttpError(417, "only 100-continue can be expected")
+        raise HttpError(417, "the only supported Expect value is 100-continue")
     length = _length(headers, is_old=is_old)
     options = [one.strip(" \t") for one in (headers.get("connection") or "").lower().split(",")]
     return Head(
@@ -242,17 +249,19 @@ def _origin_form(target: bytes, headers: Headers) -> tuple[bytes, Headers]:
 
 
 def _length(headers: Headers, *, is_old: bool) -> int | None:
-    """Of the body; None where it comes in chunks."""
+    """Return the length of the body, or None if it is chunked."""
     lengths = headers.all("content-length")
     codings = headers.all("transfer-encoding")
     if codings:
         if lengths or is_old:
-            raise HttpError(400, "the length of the body is said in two ways")
+            raise HttpError(
+                400, "Transfer-Encoding cannot be combined with Content-Length or HTTP/1.0"
+            )
         if [coding.lower() for coding in codings] != ["chunked"]:
-            raise HttpError(501, "of transfer codings only 'chunked' is known")
+            raise HttpError(501, "the only supported Transfer-Encoding is 'chunked'")
         return None
     if not lengths:
         return 0
     if len(lengths) > 1 or not _LENGTH.fullmatch(lengths[0]):
-        raise HttpError(400, "Content-Length is one number")
+        raise HttpError(400, "Content-Length must be a single number")
     return int(lengths[0])

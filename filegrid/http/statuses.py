@@ -1,4 +1,4 @@
-"""The errors of the grid as statuses of HTTP."""
+"""Map grid errors to HTTP responses."""
 
 from __future__ import annotations
 
@@ -28,16 +28,18 @@ STATUSES: dict[type[GridError], int] = {
     errors.UnsupportedVersion: 501,
     GridError: 500,
 }
-"""What is not named here has the status of the nearest class above it."""
+"""The HTTP status of each grid error. Unlisted classes use the status of their nearest base
+class.
+"""
 
 
 def status_of(error: GridError) -> int:
-    """The status by which HTTP says what `error` says."""
+    """Return the HTTP status for a grid error."""
     return next(STATUSES[kind] for kind in type(error).__mro__ if kind in STATUSES)
 
 
 def answer_to(error: HttpError | GridError) -> Answer:
-    """One line of plain text; `Retry-After` where trying again later may help."""
+    """Return an error as a one-line text response, with `Retry-After` if a retry may succeed."""
     headers = [("Content-Type", "text/plain; charset=utf-8"), ("X-Content-Type-Options", "nosniff")]
     if isinstance(error, HttpError):
         status, text = error.status, error.what
@@ -46,6 +48,6 @@ def answer_to(error: HttpError | GridError) -> Answer:
         status, text = status_of(error), one_line(error)
         if status == 503:
             headers.append(("Retry-After", str(max(1, math.ceil(error.retry_after_seconds)))))
-    # curl shows it on a terminal, and it may name files that others have called as they like.
+    # Escape control characters: curl prints this on a terminal, and it may contain any file name.
     body = f"{printable(text)}\n".encode("utf-8", "replace")
     return Answer(status=status, headers=headers, body=body)

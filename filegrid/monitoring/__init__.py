@@ -1,1 +1,1 @@
-"""Figures of a node for Prometheus."""
+"""Prometheus metrics and slow-request logging for a node."""

@@ -1,6 +1,6 @@
-"""Metrics as Prometheus reads them: families of samples.
+"""Metric families and their Prometheus text format.
 
-What is here is written anew for each scrape, out of what others know: there is no registry.
+There is no registry: each scrape builds the families from the current state.
 """
 
 from __future__ import annotations
@@ -21,39 +21,39 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 class Family:
     """One metric, with a sample for each combination of its labels.
 
-    :ivar name: in the base unit that its end says; that of a counter ends in ``_total``.
-    :ivar help: what it is, in one line.
+    :ivar name: the metric's name, which ends in its base unit, or in ``_total`` for a counter.
+    :ivar help: a one-line description.
     """
 
     name: str
     help: str
     kind: Kind = "gauge"
     samples: list[tuple[str, Mapping[str, str], float]] = field(default_factory=list)
-    """What its name has behind it, the labels, the value."""
+    """The name suffix, the labels and the value of each sample."""
 
     def add(self, value: float | None, suffix: str = "", /, **labels: str) -> None:
-        """Add a sample; None is not known, and adds nothing."""
+        """Add a sample, unless the value is None (unknown)."""
         if value is not None:
             self.samples.append((suffix, labels, value))
 
 
 def sample(name: str, help: str, value: float | None, kind: Kind = "gauge") -> Family:
-    """Of a single sample."""
+    """Return a metric with a single sample and no labels."""
     family = Family(name, help, kind)
     family.add(value)
     return family
 
 
 def exposition(families: Iterable[Family]) -> bytes:
-    """All of them in Prometheus' text format; those without a sample are left out."""
-    # Clients count too, and tell nobody: they start without this.
+    """Render metrics in the Prometheus text format, omitting those without samples."""
+    # Imported late: clients also count metrics but never export them, and should start quickly.
     from prometheus_client import generate_latest
 
     return generate_latest(_Collected(families))
 
 
 class _Collected:
-    """What :func:`prometheus_client.generate_latest` takes for a registry."""
+    """An adapter that :func:`prometheus_client.generate_latest` accepts as a registry."""
 
     def __init__(self, families: Iterable[Family]) -> None:
         self._families = families

@@ -1,4 +1,4 @@
-"""How long things take, counted in buckets."""
+"""A Prometheus histogram of durations."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ from filegrid.monitoring.exposition import Family
 
 
 class Histogram:
-    """Of one process since it started.
+    """The durations observed since the process started, counted in buckets.
 
-    :param labels: the names of what tells series apart. A series stays for good, so their values
-        must be few, whatever others ask for.
-    :param bounds: seconds, each the end of a bucket.
+    :param labels: the label names. Series are never removed, so the label values must come from a
+        small set that clients cannot extend.
+    :param bounds: the upper bounds of the buckets, in seconds.
     """
 
     def __init__(self, name: str, help: str, labels: Sequence[str], bounds: Sequence[float]):
@@ -22,10 +22,10 @@ class Histogram:
         self._help = help
         self._labels = labels
         self._bounds = bounds
-        self._series: dict[tuple[str, ...], list[float]] = {}  # how many of each, and the sum
+        self._series: dict[tuple[str, ...], list[float]] = {}  # bucket counts, then the sum
 
     def add(self, seconds: float, *values: str) -> None:
-        """One more; `values` are those of the labels."""
+        """Record a duration under the label values `values`."""
         series = self._series.get(values)
         if series is None:
             series = self._series[values] = [0.0] * (len(self._bounds) + 2)

@@ -1,4 +1,4 @@
-"""Figures of a measurement: medians with their spread, percentiles, and rates."""
+"""Summary statistics for measurements: medians, ranges and percentiles."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ PERCENTILES = (("p50", 0.5), ("p99", 0.99), ("p999", 0.999))
 
 
 def spread(values: Sequence[float]) -> Figures:
-    """The median of several runs, and how far they lie apart; of one value at least."""
+    """Return the count, median, minimum and maximum of one or more runs."""
     return {
         "runs": len(values),
         "median": rounded(statistics.median(values)),
@@ -22,7 +22,7 @@ def spread(values: Sequence[float]) -> Figures:
 
 
 def percentiles(values: Sequence[float]) -> Figures:
-    """By nearest rank: what so many of the values do not exceed; of one value at least."""
+    """Return the nearest-rank percentiles and the maximum of one or more values."""
     ordered = sorted(values)
     last = len(ordered) - 1
     found = {name: rounded(ordered[round(share * last)]) for name, share in PERCENTILES}
@@ -30,5 +30,5 @@ def percentiles(values: Sequence[float]) -> Figures:
 
 
 def rounded(value: float) -> float:
-    """To four digits: more would be noise."""
+    """Round to four significant digits, beyond which measurements are noise."""
     return float(f"{value:.4g}")

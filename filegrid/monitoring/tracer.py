@@ -1,4 +1,4 @@
-"""How long requests take at one node; and where the time went of those that took too long."""
+"""Time the requests at one node, and log a breakdown of the slow ones."""
 
 from __future__ import annotations
 
@@ -14,27 +14,31 @@ from filegrid.protocol.wire.trace_pb2 import Spent
 from filegrid.trace import Trace
 
 BOUNDS = (0.0005, 0.0025, 0.01, 0.025, 0.1, 0.25, 1.0, 2.5, 10.0)
-"""Seconds: from an answer out of memory to what a client gives up."""
+"""The upper bounds of the histogram buckets in seconds, from a cached read to a client timeout."""
 
 SLOW_BYTES = 16 * 1024 * 1024
-"""Moved for a request, it may take a second longer."""
+"""A request may take one extra second per this many bytes transferred before it counts as slow."""
 
-MOST_TOLD = 100
-TOLD_SECONDS = 60.0
-"""No more lines of the log in so long: where all is slow, few of them say why."""
+MAX_LOGGED = 100
+LOG_WINDOW_SECONDS = 60.0
+"""The window in which at most :data:`MAX_LOGGED` lines are logged. If everything is slow, a few
+suffice.
+"""
 
 _IDS = 1 << 64
 _STEP = 0x9E3779B97F4A7C15
-"""Odd, so that no id comes again soon; and large, so that people can tell two of them apart."""
+"""The step between request ids. It is odd so that ids do not repeat, and large so that they look
+distinct.
+"""
 
 _log = Logger()
 
 
 class Tracer:
-    """Of one node, or client.
+    """The request tracer of one node or client.
 
-    :param now: seconds of a clock that threads may look at.
-    :ivar slow_seconds: from which on the log tells of a request; 0: it tells of none.
+    :param now: returns the time of a thread-safe clock, in seconds.
+    :ivar slow_seconds: the duration from which a request is logged; 0 disables logging.
     """
 
     def __init__(self, now: Callable[[], float] = time.monotonic) -> None:
@@ -42,23 +46,25 @@ class Tracer:
         self.slow_seconds = 0.0
         self.calls = Histogram(
             "filegrid_call_seconds",
-            "How long calls took here.",
+            "Duration of the calls that this node handled.",
             ("call",),
             BOUNDS,
         )
         self._ids: Iterator[int] = count(secrets.randbits(64), _STEP)
-        self._told = 0
-        self._told_since = 0.0
+        self._logged = 0
+        self._logged_since = 0.0
 
     def begin(self, *, wants_all: bool = False) -> Trace:
-        """A request that comes in here."""
+        """Start the trace of an incoming request."""
         return Trace(next(self._ids) % _IDS or 1, self.now, wants_all)
 
     def end(self, trace: Trace, seconds: float, what: str, who: object) -> Spent | None:
-        """A request was answered, after so long.
+        """End the trace of a request that took `seconds`, and log the request if it was slow.
 
-        :param what: was asked, and by `who`, for the log.
-        :returns: where its time went, for whoever asked, where it took long or he wants it.
+        :param what: a description of the request, for the log.
+        :param who: the sender of the request, for the log.
+        :returns: the timing breakdown if the request was slow or the sender asked for it, otherwise
+            None.
         """
         is_long = 0 < self.slow_seconds <= seconds
         if not (is_long or trace.wants_all):
@@ -68,15 +74,15 @@ class Tracer:
         if is_long:
             own_seconds = trace.own_seconds(seconds) - trace.moved_bytes / SLOW_BYTES
             if own_seconds >= self.slow_seconds:
-                self._tell(trace, what, who, spent)
+                self._log_slow(trace, what, who, spent)
         trace.over = True
         return spent
 
-    def _tell(self, trace: Trace, what: str, who: object, spent: Spent) -> None:
-        if self.now() - self._told_since >= TOLD_SECONDS:
-            self._told, self._told_since = 0, self.now()
-        self._told += 1
-        if self._told < MOST_TOLD:
+    def _log_slow(self, trace: Trace, what: str, who: object, spent: Spent) -> None:
+        if self.now() - self._logged_since >= LOG_WINDOW_SECONDS:
+            self._logged, self._logged_since = 0, self.now()
+        self._logged += 1
+        if self._logged < MAX_LOGGED:
             seconds = spent.microseconds / 1_000_000
             _log.warn(
                 "{what} of {who} took {seconds:.3f} s: {spent}",
@@ -84,20 +90,20 @@ class Tracer:
                 what=what,
                 who=who,
                 seconds=seconds,
-                spent=in_words(spent),
+                spent=format_breakdown(spent),
             )
-        elif self._told == MOST_TOLD:
-            _log.warn("many requests are slow; the others of this minute are not told")
+        elif self._logged == MAX_LOGGED:
+            _log.warn("too many slow requests; not logging any more this minute")
 
 
-def in_words(spent: Spent) -> str:
-    """Where the time went, in one line, what took longest first."""
+def format_breakdown(spent: Spent) -> str:
+    """Format a timing breakdown as one line, longest item first."""
     found = [(one.microseconds, f"{one.name} {_seconds(one.microseconds)}") for one in spent.parts]
     for asked in spent.asked:
         text = f"{asked.node} {asked.call} {_seconds(asked.microseconds)}"
         if asked.times > 1:
             text += f" in {asked.times} calls, the slowest {_seconds(asked.slowest_microseconds)}"
-        if within := in_words(asked.slowest):
+        if within := format_breakdown(asked.slowest):
             text += f" ({within})"
         found.append((asked.microseconds, text))
     found.sort(key=lambda one: -one[0])

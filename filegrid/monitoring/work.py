@@ -1,4 +1,4 @@
-"""Blocking work for a request: how long it waits for a thread, and how long it takes."""
+"""Trace blocking work: the time that it waits for a thread, and the time that it runs."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ T = TypeVar("T")
 def measured(
     part: str, run: Callable[..., Deferred[T]], work: Callable[..., T], *args: object
 ) -> Deferred[T]:
-    """What `run` makes of the work, in a thread.
+    """Run `work` in a thread through `run`, and add its queue and run times to the current trace.
 
-    :param part: what the time goes to, as of :meth:`.Trace.add`.
+    :param part: the name under which the run time is recorded; see :meth:`.Trace.add`.
     """
     trace = current()
     if trace is None:
@@ -32,7 +32,7 @@ def measured(
             times.append(trace.now())
 
     def note(outcome: T) -> T:
-        if len(times) == 3:  # else it was never begun
+        if len(times) == 3:  # otherwise the work never started
             asked_at, began_at, ended_at = times
             trace.add("queue", began_at - asked_at)
             trace.add(part, ended_at - began_at)

@@ -1,11 +1,10 @@
-"""A folder of the grid as one of this machine: what the kernel asks, answered by the client.
+"""Mount a folder of the grid as a local file system, using FUSE.
 
-``tree.py`` has an answer to everything that can be asked, and knows nothing of FUSE;
-``binding.py`` is what libfuse calls.
+``tree.py`` implements the file system operations independently of FUSE, and ``binding.py`` connects
+them to libfuse.
 """
 
 import os
 
-# By itself mfusepy takes libfuse 2 where that is there too, as many machines have it for other
-# programs: its calls are not those that binding.py answers.
+# By default mfusepy prefers libfuse 2, which many machines also have. binding.py needs libfuse 3.
 os.environ.setdefault("FUSE_LIBRARY_NAME", "fuse3")

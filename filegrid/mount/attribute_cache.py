@@ -1,6 +1,6 @@
-"""What is known of paths, so that the grid is not asked for each of the kernel's questions.
+"""Cache file attributes, so that not every kernel request needs a request to the grid.
 
-It is kept as long as the grid tells of every change, and dropped with each.
+The grid's change feed invalidates entries. Nothing is cached while the feed is unavailable.
 """
 
 from __future__ import annotations
@@ -14,44 +14,48 @@ from filegrid.errors import Cancelled, GridError, HistoryGone, NoSuchPath, NotAF
 from filegrid.lru import LruCache
 from filegrid.net.tasks import Tasks
 
-MAX_KNOWN = 50_000
-"""Paths, with some 600 bytes each."""
+MAX_CACHED_PATHS = 50_000
+"""The maximum number of cached paths, at about 600 bytes each."""
 
-AGAIN_SECONDS = 5.0
-"""After the grid could not tell of changes, until it is asked again."""
+RETRY_SECONDS = 5.0
+"""The delay before reconnecting to the change feed after an error."""
 
 WAIT_SECONDS = 3.0
-"""As of a watch: while a head is cut off, what is known may be outdated for some ten seconds."""
+"""The long-poll timeout of the change feed. If a head is cut off, the cache may be stale for about
+ten seconds.
+"""
 
 _NEW_NAMES = frozenset({"made", "moved", "removed", "restored"})
-"""Changes after which a folder holds other names."""
+"""The kinds of change that alter the names in a folder."""
 
 _OLD_VERSIONS = _NEW_NAMES - {"made"}
-"""Changes that bring something to a path, or take it away, as it was before."""
+"""The kinds of change that move, remove or restore an entry without giving it a new version."""
 
 _log = Logger()
 
 
-class Known:
-    """What the grid said of paths.
+class AttributeCache:
+    """The cached attributes of paths below a mounted folder, including paths known not to exist.
 
-    :param top: the folder of which changes are told.
-    :param told: called with each change that somebody makes there, and whether what came of it was
-        known already, as it is of our own.
+    :param top: the folder to watch for changes.
+    :param on_change: called with each change below `top`, and whether the cache already had its
+        result, as it does for this mount's own changes.
     """
 
-    def __init__(self, client: GridClient, top: str, told: Callable[[Change, bool], None]) -> None:
+    def __init__(
+        self, client: GridClient, top: str, on_change: Callable[[Change, bool], None]
+    ) -> None:
         self._client = client
         self._top = top
-        self._told = told
+        self._on_change = on_change
         # None means that the path does not exist.
         self._stats: LruCache[str, Stat | None] = LruCache(
-            MAX_KNOWN, on_evict=lambda path, _: self._whole.discard(_folder_of(path))
+            MAX_CACHED_PATHS, on_evict=lambda path, _: self._complete.discard(_folder_of(path))
         )
         self._folder_ns: dict[str, int] = {}
-        self._whole: set[str] = set()  # folders in which there is nothing but what is known,
-        self._unsure: set[str] = set()  # or has one of these paths
-        self._is_told = False
+        self._complete: set[str] = set()  # folders whose entries are all cached,
+        self._unsure: set[str] = set()  # apart from these paths
+        self._is_watching = False
         self._drops = 0
         self._tasks = Tasks("following the changes of a mounted folder")
 
@@ -62,14 +66,14 @@ class Known:
         await self._tasks.stop()
 
     async def find(self, path: str) -> Stat | None:
-        """What has this path; None where nothing has.
+        """Return the stat of a path, or None if it does not exist.
 
-        :raises InvalidPath: where nothing can have it.
+        :raises InvalidPath: if the path is invalid.
         """
         if path in self._stats:
             return self._stats.peek(path)
         if self._is_missing(path):
-            lookup_path(path)  # or it says what is wrong with it, as the grid would
+            lookup_path(path)  # raises for an invalid path, as the grid would
             return None
         drops = self._drops
         found: Stat | None
@@ -77,87 +81,90 @@ class Known:
             found = await self._client.stat(path)
         except (NoSuchPath, NotAFolder):
             found = None
-        if drops == self._drops:  # or it may be older than a change that was told meanwhile
+        if drops == self._drops:  # otherwise a concurrent change may have outdated it
             self._keep(path, found)
         return found
 
-    def at_hand(self, path: str) -> Stat | None:
-        """What is known to have this path."""
+    def cached(self, path: str) -> Stat | None:
+        """Return the cached stat of a path, or None, without asking the grid."""
         return self._stats.peek(path)
 
     @property
     def moment(self) -> int:
-        """To say with :meth:`listed` when a question was asked."""
+        """The invalidation counter. Read it before requesting a listing, and pass it to
+        :meth:`listed`.
+        """
         return self._drops
 
     def listed(self, moment: int, stats: Iterable[Stat]) -> None:
-        """What a folder holds, as the grid said it when asked at that moment."""
+        """Cache the entries of a listing, unless anything was invalidated since `moment`."""
         if moment == self._drops:
             for stat in stats:
                 self._keep(stat.path, stat)
 
     def changed(self, path: str, stat: Stat | None, *, below: bool = False) -> None:
-        """We have changed something, and this is what the path names now.
+        """Record the new state of a path that this mount has changed.
 
-        :param below: something else may be at the paths below it, too.
+        :param below: also invalidate all paths below it.
         """
         self._forget(path, below=below)
         self._keep(path, stat)
 
     def making(self, path: str) -> None:
-        """We are about to make a folder there, so nothing is in it until we or others say so: for
-        whoever unpacks files into it the grid is not asked whether each name is free.
+        """Mark a folder that is about to be created as empty.
 
-        Said before it is asked for: what others do there then is told later in any case.
+        Creating files in it, as when unpacking an archive, then needs no lookup per name. Call this
+        before the mkdir request, so that the change feed reports any later change by another
+        client.
         """
-        if self._is_told:
-            self._whole.add(path)
-            self._bound_whole()
+        if self._is_watching:
+            self._complete.add(path)
+            self._bound_complete()
 
     def drop(self, path: str, *, below: bool = False) -> None:
-        """Ask anew what is there."""
+        """Invalidate a path, so that the next lookup asks the grid."""
         self._forget(path, below=below)
-        if _folder_of(path) in self._whole:
+        if _folder_of(path) in self._complete:
             self._unsure.add(path)
-            self._bound_whole()
+            self._bound_complete()
 
     def _forget(self, path: str, *, below: bool) -> None:
         self._drops += 1
         self._stats.pop(path)
         if below:
-            self._whole.discard(path)
+            self._complete.discard(path)
             within = f"{path.rstrip('/')}/"
             for one in [one for one in self._stats if one.startswith(within)]:
                 self._stats.pop(one)
-            self._whole = {one for one in self._whole if not one.startswith(within)}
+            self._complete = {one for one in self._complete if not one.startswith(within)}
 
     def _is_missing(self, path: str) -> bool:
-        """Whether it is known that nothing has this path."""
+        """Return whether the cache knows that a path does not exist."""
         if path in self._stats:
             return self._stats.peek(path) is None
-        return _folder_of(path) in self._whole and path not in self._unsure
+        return _folder_of(path) in self._complete and path not in self._unsure
 
-    def _bound_whole(self) -> None:
-        if len(self._whole) + len(self._unsure) > MAX_KNOWN:
-            self._forget_whole()
+    def _bound_complete(self) -> None:
+        if len(self._complete) + len(self._unsure) > MAX_CACHED_PATHS:
+            self._forget_complete()
 
-    def _forget_whole(self) -> None:
-        self._whole.clear()
+    def _forget_complete(self) -> None:
+        self._complete.clear()
         self._unsure.clear()
 
     def touched(self, path: str, at_ns: int) -> None:
-        """The folder of this path holds other names since then."""
+        """Record that the names in the parent folder of `path` changed at `at_ns`."""
         folder = _folder_of(path)
-        if len(self._folder_ns) >= MAX_KNOWN:
+        if len(self._folder_ns) >= MAX_CACHED_PATHS:
             self._folder_ns.clear()
         self._folder_ns[folder] = max(at_ns, self._folder_ns.get(folder, 0))
 
     def folder_ns(self, path: str) -> int:
-        """When the names in a folder were changed last, as far as that was seen; else 0."""
+        """Return when a change to the names in a folder was last seen, or 0."""
         return self._folder_ns.get(path, 0)
 
     def _keep(self, path: str, stat: Stat | None) -> None:
-        if not self._is_told:
+        if not self._is_watching:
             return
         self._stats.put(path, stat)
         self._unsure.discard(path)
@@ -167,44 +174,48 @@ class Known:
         while True:
             watch.wait_seconds = WAIT_SECONDS
             try:
-                await watch  # after an error it goes on where it was: open files need all changes
-                self._is_told = True
-                self._drops += 1  # what was asked before this may be outdated untold
+                await watch  # resumes after an error, because open files need every change
+                self._is_watching = True
+                self._drops += 1  # lookups already in flight may have missed a change
                 async for change in watch:
-                    self._take(change)
+                    self._apply(change)
             except Cancelled:
                 return
             except HistoryGone:
                 watch = self._client.watch(self._top)
             except GridError as error:
-                _log.info("nothing is kept in mind while no changes are told: {why}", why=error)
-            self._is_told = False
+                _log.info(
+                    "attribute caching is off until the change feed is available again: {why}",
+                    why=error,
+                )
+            self._is_watching = False
             self._drops += 1
             self._stats.clear()
-            self._forget_whole()
-            await self._client.runtime.sleep(AGAIN_SECONDS)
+            self._forget_complete()
+            await self._client.runtime.sleep(RETRY_SECONDS)
 
-    def _take(self, change: Change) -> None:
+    def _apply(self, change: Change) -> None:
         if change.kind in _NEW_NAMES:
             for path in filter(None, (change.path, change.source)):
                 self.touched(path, round(change.at * NANOSECONDS))
         known = self._stats.peek(change.path)
         is_known = known is not None and (
             known.version == change.version
-            # We have changed it further since.
+            # This mount has changed it again since.
             or (known.version > change.version and change.kind not in _OLD_VERSIONS)
         )
         if not is_known or change.kind == "removed":
-            is_ours = change.kind == "made" and change.path in self._whole  # and not answered yet
+            # our mkdir is still in flight
+            is_ours = change.kind == "made" and change.path in self._complete
             self.drop(change.path, below=change.is_folder and not is_ours)
             if change.source:
                 self.drop(change.source, below=change.is_folder)
-        if change.kind == "made":  # with those folders above it that were missing
+        if change.kind == "made":  # missing parent folders may have been created too
             above = change.path
             while above := above.rpartition("/")[0]:
                 if self._is_missing(above):
                     self.drop(above)
-        self._told(change, is_known)
+        self._on_change(change, is_known)
 
 
 def _folder_of(path: str) -> str:

@@ -1,8 +1,7 @@
-"""What libfuse calls, by mfusepy: each question becomes one of
-:class:`~filegrid.mount.tree.FolderTree`.
+"""The libfuse callbacks, bound through mfusepy. Each calls :class:`~filegrid.mount.tree.MountTree`.
 
-libfuse has threads of its own for this; they wait while the reactor does the work. Every answer
-comes within the time that the client waits for a grid in which nothing moves.
+The callbacks run in libfuse's threads and block while the reactor does the work. The client's
+timeout for operations without progress bounds each of them.
 """
 
 from __future__ import annotations
@@ -25,56 +24,60 @@ from twisted.logger import Logger
 
 from filegrid.client import NANOSECONDS, Runner, Stat
 from filegrid.errors import GridError
-from filegrid.mount.kernel_cache import KernelCache, asking_process
+from filegrid.mount.kernel_cache import KernelCache, calling_process
 from filegrid.mount.listing import Listing
 from filegrid.mount.open_file import OpenFile
-from filegrid.mount.replies import READ_BYTES, attributes, number_of
-from filegrid.mount.tree import Tree
+from filegrid.mount.replies import READ_BYTES, attributes, errno_of
+from filegrid.mount.tree import MountTree
 from filegrid.runtime import Bytes
 
 T = TypeVar("T")
 
 CACHE_SECONDS = 10.0
-"""For which the kernel does not ask again what a name stands for. It is told at once of what others
-change; only what is in a folder that others move away it may know for so long."""
+"""How long the kernel caches names and attributes. Changes by other clients invalidate them at
+once, except for the contents of a folder that another client has moved.
+"""
 
 KERNEL_READS_AHEAD_KIB = 4096
-"""With the usual 128 KiB it asks for so little at a time that the asking costs more than the
-bytes."""
+"""The kernel's read-ahead. With the default of 128 KiB, the overhead per request exceeds the
+transfer time.
+"""
 
 THREADS = 16
-"""Questions that are answered at the same time; more wait."""
+"""The number of kernel requests handled concurrently. Further requests wait."""
 
 KNOWS_MAX_THREADS = 12
-"""The release 3.x of libfuse from which on it can be told how many there are."""
+"""The first minor version of libfuse 3 that has the option ``max_threads``."""
 
 ENDED = (7, 8)
-"""What libfuse returns, by its release, where a signal such as SIGTERM has ended a mount. The same
-stands for a kernel that cannot be read from, which libfuse tells nobody apart."""
+"""The codes that libfuse returns, depending on its version, when a signal such as SIGTERM ends a
+mount. It returns the same codes if reading from the kernel fails.
+"""
 
-_MANY = 2**32
-"""Files, where no quota says how many there may be."""
+_UNLIMITED_FILES = 2**32
+"""The file count that statfs reports if there is no quota."""
 
 _NOW, _OMIT = (1 << 30) - 1, (1 << 30) - 2
-"""Instead of nanoseconds, as of utimensat(2)."""
+"""UTIME_NOW and UTIME_OMIT of utimensat(2)."""
 
 _PLUS = 1
-"""The kernel wants attributes with the names of a listing."""
+"""FUSE_READDIR_PLUS: the kernel wants attributes with a listing."""
 _WITH_ATTRIBUTES = 2
-"""They are there."""
+"""FUSE_FILL_DIR_PLUS: the entry includes attributes."""
 
-_ONLY_AT_FIRST = 1 << 14
-"""The kernel's way to ask for attributes with names: only where it needed them just before. Most
-programs read all names first, and then would have to ask for each."""
+_READDIRPLUS_AUTO = 1 << 14
+"""FUSE_CAP_READDIRPLUS_AUTO: request attributes with a listing only after recent lookups. It is
+turned off, because most programs read all names first and would then look up each one.
+"""
 
 _NO_REPLACE = 1
-"""Of renameat2(2), which has other flags too."""
+"""RENAME_NOREPLACE, the only supported flag of renameat2(2)."""
 
 _log = Logger()
 
 
 def serve(
-    tree: Tree,
+    tree: MountTree,
     runner: Runner,
     mount_point: str,
     *,
@@ -83,13 +86,13 @@ def serve(
     read_only: bool,
     ready: Callable[[], None],
 ) -> None:
-    """Mount a tree there, and return once it is unmounted.
+    """Mount a tree, and block until it is unmounted.
 
-    :param name: of what is mounted, for mount(8) and df(1).
-    :param for_all: whether other users of this machine may come in.
-    :param ready: called when it is mounted.
-    :raises RuntimeError: where it cannot be; libfuse has said why on standard error. With one of
-        `ENDED` where it was, until a signal came.
+    :param name: the file system name that mount(8) and df(1) show.
+    :param for_all: whether other users of this machine may access the mount.
+    :param ready: called once the tree is mounted.
+    :raises RuntimeError: if mounting fails; libfuse prints the reason on standard error. Also
+        raised with a code in `ENDED` if a signal ends the mount.
     """
     threads = {"max_idle_threads": THREADS}
     if mfusepy.fuse_version_minor >= KNOWS_MAX_THREADS:
@@ -120,12 +123,12 @@ def _option_value(text: str) -> str:
 
 
 class Operations:
-    """The methods have the names that mfusepy wants; what is not here libfuse refuses."""
+    """The FUSE operations, named as mfusepy requires. libfuse rejects those that are missing."""
 
     use_ns = True
 
     def __init__(
-        self, tree: Tree, runner: Runner, kernel: KernelCache, ready: Callable[[], None]
+        self, tree: MountTree, runner: Runner, kernel: KernelCache, ready: Callable[[], None]
     ) -> None:
         self.kernel = kernel
         self._tree = tree
@@ -137,14 +140,14 @@ class Operations:
         self._listings: dict[int, Listing] = {}
 
     def init_with_config(self, connection: Any, config: Any) -> None:
-        connection.want &= ~_ONLY_AT_FIRST
+        connection.want &= ~_READDIRPLUS_AUTO
         self.kernel.begin()
         self._ready()
 
     def destroy(self, path: str) -> None:
         self.kernel.end()
 
-    # Looking
+    # Lookups
 
     def getattr(self, path: str | None, info: Any = None) -> dict[str, int]:
         self.kernel.asks(path or "")
@@ -155,8 +158,8 @@ class Operations:
 
     def statfs(self, path: str) -> dict[str, int]:
         room = self._run(path, self._tree.room)
-        files = _MANY if room.files is None else room.files
-        free_files = _MANY if room.free_files is None else room.free_files
+        files = _UNLIMITED_FILES if room.files is None else room.files
+        free_files = _UNLIMITED_FILES if room.free_files is None else room.free_files
         return {
             "f_bsize": READ_BYTES,
             "f_frsize": 4096,
@@ -175,14 +178,14 @@ class Operations:
         return number
 
     def readdir(self, path: str, number: int) -> None:
-        """What is in a folder: see :meth:`_Calls.readdir_fuse_3`."""
+        """Declare support for listings, which :meth:`_Calls.readdir_fuse_3` implements."""
 
     def releasedir(self, path: str | None, number: int) -> int:
         del self._listings[number]
         return 0
 
     def entries(self, path: str, number: int, first: int) -> Iterator[tuple[str, dict[str, int]]]:
-        """Of a folder that is open, from the entry `first` on."""
+        """Yield the names and attributes of an open folder, starting at index `first`."""
         listing, folder = self._listings[number], path.rstrip("/")
         number = first
         while self._run(path, partial(listing.load, number)):
@@ -198,8 +201,8 @@ class Operations:
             file, info.keep_cache = self._run(
                 path, lambda: self._tree.open(path, truncate=truncate)
             )
-        except FileNotFoundError as error:  # which the kernel did not know: it looks again then
-            raise _refusal(errno.ESTALE, path) from error
+        except FileNotFoundError as error:  # ESTALE makes the kernel look the name up again
+            raise _os_error(errno.ESTALE, path) from error
         if info.flags & os.O_TRUNC:
             _note_change(file)
         return self._opened(file, info)
@@ -212,13 +215,13 @@ class Operations:
             file = self._run(path, work)
         except FileExistsError as error:
             # The kernel looks the name up again, checks the permissions and opens the file.
-            raise _refusal(errno.ESTALE, path) from error
+            raise _os_error(errno.ESTALE, path) from error
         _note_change(file)
         return self._opened(file, info)
 
     def mknod(self, path: str, mode: int, device: int) -> int:
         if not stat.S_ISREG(mode):
-            raise _refusal(errno.EPERM, path)  # as file systems say that have no such thing
+            raise _os_error(errno.EPERM, path)  # as on file systems without special files
         file = self._run(path, lambda: self._tree.create(path, mode, is_exclusive=True))
         self._run(path, lambda: self._tree.release(file))
         return 0
@@ -230,7 +233,7 @@ class Operations:
     def write(self, path: str, data: Bytes, offset: int, info: Any) -> int:
         file = self._files[info.fh]
         _note_change(file)
-        # Where a file ends the kernel may know a moment too late, as others append to it.
+        # With O_APPEND the kernel's offset may be stale, because other clients may append too.
         at = None if info.flags & os.O_APPEND and not info.writepage else offset
         self._run(path, lambda: file.write(data, at))
         return len(data)
@@ -243,13 +246,13 @@ class Operations:
         return 0
 
     def flush(self, path: str | None, info: Any) -> int:
-        """At each close(2), which is the last call that can tell a program of an error.
+        """Publish a file on close(2), the last call that can report an error to the program.
 
-        Whoever starts another program has it close all files that it got with its life: that says
-        nothing of a file which its parent is still writing.
+        A child process closes the descriptors that it inherited, possibly while its parent is still
+        writing. A changed file is therefore only published by a process that has written to it.
         """
         file = self._files[info.fh]
-        if not file.changed_by or asking_process() in file.changed_by:
+        if not file.changed_by or calling_process() in file.changed_by:
             self._run(path, file.publish)
         return 0
 
@@ -273,11 +276,11 @@ class Operations:
         return 0
 
     def link(self, path: str, target: str) -> int:
-        raise _refusal(errno.EPERM, path)  # as file systems say that have no hard links
+        raise _os_error(errno.EPERM, path)  # as on file systems without hard links
 
     def unlink(self, path: str) -> int:
         if self.kernel.asks():
-            return 0  # it was closed meanwhile
+            return 0  # a cache invalidation of a file that is closed by now
         self._run(path, lambda: self._tree.remove(path))
         return 0
 
@@ -289,7 +292,7 @@ class Operations:
             self._run(path, lambda: self._tree.set_aside(path, target))
             return 0
         if flags & ~_NO_REPLACE:
-            raise _refusal(errno.EINVAL, path)
+            raise _os_error(errno.EINVAL, path)
         self._run(path, lambda: self._tree.rename(path, target, replace=not flags))
         return 0
 
@@ -301,21 +304,21 @@ class Operations:
 
     def chmod(self, path: str, mode: int) -> int:
         if stat.S_IMODE(mode) & ~0o777:
-            raise _refusal(errno.EPERM, path)
+            raise _os_error(errno.EPERM, path)
         self._run(path, lambda: self._tree.say(path, mode=stat.S_IMODE(mode)))
         return 0
 
     def chown(self, path: str, uid: int, gid: int) -> int:
-        """All belongs to who has mounted it."""
+        """Accept only the user and group that mounted the file system, who own every file."""
         if uid not in (-1, self._owner[0]) or gid not in (-1, self._owner[1]):
-            raise _refusal(errno.EPERM, path)
+            raise _os_error(errno.EPERM, path)
         return 0
 
     def utimens(self, path: str, modified_ns: int) -> int:
         self._run(path, lambda: self._tree.say(path, modified_ns=modified_ns))
         return 0
 
-    # Inside
+    # Helpers
 
     def _opened(self, file: OpenFile, info: Any) -> int:
         info.fh = next(self._numbers)
@@ -326,24 +329,26 @@ class Operations:
         return attributes(found, path, *self._owner)
 
     def _run(self, path: str | None, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
-        """Do this on the reactor; errors become those that the kernel knows."""
+        """Run `work` on the reactor, and convert its errors to OSError with an errno."""
         try:
             return self._runner.run(work)
         except (GridError, OSError) as error:
-            number = number_of(error, path)
-            if number in (errno.EIO, errno.ESTALE):  # of which the program learns no more
+            number = errno_of(error, path)
+            if number in (errno.EIO, errno.ESTALE):  # the program only sees the errno
                 _log.warn("{path}: {error}", path=path, error=error)
             raise OSError(number, os.strerror(number), path) from error
 
 
 def _note_change(file: OpenFile) -> None:
-    """By whoever asks; what was written by a mapping the kernel brings by itself."""
-    if process := asking_process():
+    """Record that the calling process changed a file. Writeback of mapped pages has no such
+    process.
+    """
+    if process := calling_process():
         file.changed_by.add(process)
 
 
 def _fill_in(found: Any, values: dict[str, int]) -> None:
-    """What mfusepy does for any attributes, in a third of the time: there may be many files."""
+    """Fill in a C stat structure, in a third of the time that mfusepy's generic code takes."""
     found.st_ino, found.st_mode = values["st_ino"], values["st_mode"]
     found.st_nlink, found.st_uid = values["st_nlink"], values["st_uid"]
     found.st_gid, found.st_size = values["st_gid"], values["st_size"]
@@ -357,23 +362,23 @@ def _fill_in(found: Any, values: dict[str, int]) -> None:
 
 
 def _memory(buffer: Any, size: int) -> memoryview:
-    """What is at libfuse's pointer, as long as its question is not answered."""
+    """Return a view of a libfuse buffer. It is valid only until the callback returns."""
     return memoryview((ctypes.c_char * size).from_address(ctypes.addressof(buffer.contents))).cast(
         "B"
     )
 
 
-def _refusal(number: int, path: str) -> OSError:
+def _os_error(number: int, path: str) -> OSError:
     return OSError(number, os.strerror(number), path)
 
 
-class _Calls(mfusepy.FUSE):  # type: ignore[misc]  # which has no types
-    """Those of mfusepy, but for what it leaves out of libfuse's questions and answers."""
+class _Calls(mfusepy.FUSE):  # type: ignore[misc]  # mfusepy has no types
+    """The mfusepy callbacks, extended with the libfuse arguments and results that mfusepy omits."""
 
     operations: Operations
 
     def read(self, path: bytes, buffer: Any, size: int, offset: int, info: Any) -> int:
-        """Without a copy on the way."""
+        """Read directly into libfuse's buffer, without an intermediate copy."""
         target, at = _memory(buffer, size), 0
         for piece in self.operations.read(os.fsdecode(path or b""), size, offset, info.contents):
             target[at : at + len(piece)] = piece
@@ -402,7 +407,7 @@ class _Calls(mfusepy.FUSE):  # type: ignore[misc]  # which has no types
     def readdir_fuse_3(
         self, path: bytes, buffer: Any, fill: Any, first: int, info: Any, flags: int
     ) -> int:
-        """With attributes, which `ls -l` would ask for one by one."""
+        """List a folder with attributes, which saves `ls -l` one request per entry."""
         name = os.fsdecode(path)
         found = mfusepy.c_stat()
         number = first
@@ -414,12 +419,12 @@ class _Calls(mfusepy.FUSE):  # type: ignore[misc]  # which has no types
             _fill_in(found, values)
             number += 1
             if fill(buffer, os.fsencode(entry), found, number, with_attributes):
-                break  # it is full: the kernel asks again
+                break  # the buffer is full; the kernel asks for the rest
         return 0
 
 
 def read_further_ahead(mount_point: str) -> None:
-    """Let the kernel ask for more at a time; only root may say so."""
+    """Increase the kernel's read-ahead for a mount. This has no effect unless run as root."""
     device = Path(mount_point).stat().st_dev
     setting = Path(f"/sys/class/bdi/{os.major(device)}:{os.minor(device)}/read_ahead_kb")
     with suppress(OSError):

@@ -1,8 +1,8 @@
-"""Open files that libfuse hides, as they are removed, or replaced by another.
+"""Defer the removal of open files that libfuse hides.
 
-libfuse gives them a hidden name first, and only then, where one was to be replaced, renames the
-other. In the grid there are no hidden names. So for a moment nothing is done there: if the rename
-comes, it replaces the file in one step, and at no time is there none; if not, the file is removed.
+Before libfuse removes or replaces an open file, it renames the file to a hidden name. The grid
+never stores such names, so the mount waits briefly. If a rename onto the path follows, it replaces
+the file atomically. Otherwise the file is removed.
 """
 
 from __future__ import annotations
@@ -17,19 +17,20 @@ from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
 
 REPLACED_SECONDS = 0.2
-"""Within which the rename comes: it is the next thing that the same thread does, but others may be
-busy meanwhile."""
+"""How long to wait for the replacing rename. It is the same thread's next call, but load may delay
+it.
+"""
 
 HIDDEN = ".fuse_hidden"
-"""What such names begin with."""
+"""The prefix of libfuse's hidden names."""
 
 _log = Logger()
 
 
-class Leaving:
-    """Paths of which the last word is not spoken.
+class PendingRemovals:
+    """The paths of hidden files that are about to be removed or replaced.
 
-    :param remove: takes one out of the grid.
+    :param remove: removes a path from the grid.
     """
 
     def __init__(self, clock: IReactorTime, remove: Callable[[str], Awaitable[None]]) -> None:
@@ -43,12 +44,14 @@ class Leaving:
         return path in self._waiting
 
     def add(self, path: str) -> None:
-        """Remove it, unless :meth:`replaced` is said at once."""
+        """Schedule the removal of a path, unless :meth:`is_replaced` cancels it in time."""
         self._waiting[path] = []
         self._calls[path] = self._clock.callLater(REPLACED_SECONDS, self._begin, path)
 
     def is_replaced(self, path: str) -> bool:
-        """Another file comes to be there; False where this was not going to leave."""
+        """Cancel a removal because a rename replaces the file. Return False if none was
+        scheduled.
+        """
         call = self._calls.pop(path, None)
         if call is None:
             return False
@@ -56,32 +59,32 @@ class Leaving:
         return True
 
     def over(self, path: str) -> None:
-        """It has been removed, or replaced."""
+        """Mark a path as removed or replaced, and wake its waiters."""
         for one in self._waiting.pop(path, ()):
             one.callback(None)
 
     async def settled(self, path: str, *, below: bool = False) -> None:
-        """Return once it is clear what has this path; with `below` also those in it."""
+        """Wait until no removal of `path` is pending, nor, with `below`, of any path below it."""
         within = f"{path.rstrip('/')}/" if below else "\0"
         for one in [one for one in self._waiting if one == path or one.startswith(within)]:
-            if one in self._waiting:  # yet
+            if one in self._waiting:  # may have finished during an earlier wait
                 waiting: Deferred[None] = Deferred()
                 self._waiting[one].append(waiting)
                 await waiting
 
     async def finish(self) -> None:
-        """Return once all have left."""
+        """Wait for all pending removals."""
         await self.settled("/", below=True)
         await self._tasks.finish()
 
     def _begin(self, path: str) -> None:
         del self._calls[path]
-        self._tasks.begin(self._leave(path))
+        self._tasks.begin(self._remove_now(path))
 
-    async def _leave(self, path: str) -> None:
+    async def _remove_now(self, path: str) -> None:
         try:
             await self._remove(path)
         except GridError as error:
-            _log.warn("{path} was open and could not be removed: {error}", path=path, error=error)
+            _log.warn("could not remove the open file {path}: {error}", path=path, error=error)
         finally:
             self.over(path)

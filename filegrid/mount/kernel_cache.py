@@ -1,4 +1,4 @@
-"""What the kernel has in mind of a mount, and who asks."""
+"""Invalidate the kernel's caches for a mount, and identify the process behind a request."""
 
 from __future__ import annotations
 
@@ -15,23 +15,27 @@ import mfusepy
 from filegrid.mount.hidden_files import HIDDEN
 
 MAX_DROPS = 10_000
-"""Paths that the kernel is still to forget. More are left to the time for which it keeps them."""
+"""The maximum number of queued invalidations. Further paths expire through the kernel's cache
+timeout.
+"""
 
-WHO_ASKS = f"{HIDDEN}-who-asks"
-"""A name that is in no folder: the kernel asks for it on behalf of our thread."""
+PROBE_NAME = f"{HIDDEN}-who-asks"
+"""A name that never exists. The invalidation thread looks it up to check that it reaches this
+mount.
+"""
 
 _O_PATH: int = getattr(os, "O_PATH", 0o10000000)  # some conda-forge builds lack the name
 
 
 class KernelCache:
-    """Has the kernel forget what others have changed.
+    """Invalidates the kernel's cache of files that other clients have changed.
 
-    Contents and attributes it forgets when it is told. A file that somebody here has open, and
-    others have replaced, has to become two for it, as each reader is to see one version. So its
-    name is taken from the old one as by unlink(2), which the mount knows by the thread that calls
-    it, and does nothing in the grid.
+    Contents and attributes are invalidated directly. If another client replaces a file that is open
+    here, the kernel needs a second inode, so that each reader sees a single version. The old inode
+    is therefore detached with unlink(2). The mount recognizes that call by its thread, and does not
+    pass it on to the grid.
 
-    All this waits for pages that are being read, and so has a thread of its own.
+    Invalidation waits for page reads in progress, so it runs in its own thread.
     """
 
     def __init__(self, mount_point: str) -> None:
@@ -43,24 +47,29 @@ class KernelCache:
         self._is_recognized = False
 
     def begin(self) -> None:
-        """Called by libfuse, which knows then which mount is meant."""
+        """Start the invalidation thread. Call this from a libfuse callback, whose context names the
+        mount.
+        """
         self._fuse = ctypes.c_void_p(mfusepy._libfuse.fuse_get_context().contents.fuse)
-        threading.Thread(target=self._work, name="filegrid forgetting", daemon=True).start()
+        threading.Thread(target=self._work, name="filegrid invalidation", daemon=True).start()
 
     def forget(self, path: str, *, replaced: bool = False) -> None:
-        """:param replaced: whether somebody has the file open that had this path before."""
+        """Queue the invalidation of a path.
+
+        :param replaced: whether the file previously at this path is still open here.
+        """
         with suppress(Full):
             self._paths.put_nowait((path, replaced))
 
     def end(self) -> None:
-        """libfuse takes the mount apart."""
+        """Stop invalidating, because libfuse is unmounting."""
         with self._serving:
             self._fuse = None
 
     def asks(self, path: str = "") -> bool:
-        """Whether it is this thread's question that is being answered."""
+        """Return whether the current FUSE request comes from the invalidation thread."""
         is_ours = bool(self._thread) and mfusepy.fuse_get_context()[2] == self._thread
-        if is_ours and path.endswith(f"/{WHO_ASKS}"):
+        if is_ours and path.endswith(f"/{PROBE_NAME}"):
             self._is_recognized = True
         return is_ours
 
@@ -69,31 +78,31 @@ class KernelCache:
         while True:
             path, is_replaced = self._paths.get()
             if is_replaced:
-                self._take_name(path)
+                self._detach(path)
                 continue
             with self._serving:
                 if self._fuse is None:
                     return
                 mfusepy._libfuse.fuse_invalidate_path(self._fuse, os.fsencode(path))
 
-    def _take_name(self, path: str) -> None:
+    def _detach(self, path: str) -> None:
         folder, _, name = path.rpartition("/")
-        with suppress(OSError):  # where that is not allowed it stays one file until it is closed
+        with suppress(OSError):  # on failure, the inode stays shared until it is closed
             opened = os.open(f"{self._mount_point}{folder}/", _O_PATH | os.O_DIRECTORY)
             try:
-                # Who has files open keeps this mount after it was taken away, and there may be
-                # another one by now, or what lay below it: the file itself would be removed.
+                # Open files keep this mount alive after a lazy unmount. The path may then lead to
+                # another mount or to the underlying folder, where unlink would remove a real file.
                 self._is_recognized = False
                 with suppress(FileNotFoundError):
-                    os.stat(WHO_ASKS, dir_fd=opened)
+                    os.stat(PROBE_NAME, dir_fd=opened)
                 if self._is_recognized:
                     os.unlink(name, dir_fd=opened)
             finally:
                 os.close(opened)
 
 
-def asking_process() -> int:
-    """The process of the thread that libfuse has a question of; 0 where it cannot be known."""
+def calling_process() -> int:
+    """Return the id of the process that made the current FUSE request, or 0 if it is unknown."""
     thread = mfusepy.fuse_get_context()[2]
     try:
         status = Path(f"/proc/{thread}/status").read_bytes()

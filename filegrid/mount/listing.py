@@ -1,4 +1,4 @@
-"""What is in a folder, for somebody who goes through it with readdir(3)."""
+"""A paginated folder listing for readdir(3)."""
 
 from __future__ import annotations
 
@@ -8,18 +8,19 @@ from filegrid.client import Stat
 
 Page = tuple[Sequence[Stat], str | None]
 
-AT_ONCE = 200
-"""Entries that are renewed together: some more than fit into the 32 KiB that programs read at a
-time."""
+BATCH_ENTRIES = 200
+"""The number of entries refreshed together: slightly more than fit into a program's 32 KiB
+buffer.
+"""
 
 
 class Listing:
-    """Entries by their number, a page of them at a time.
+    """A folder's entries, addressed by index and fetched one page at a time.
 
-    :param fetch: gives the entries behind a name, and the name behind which the next ones are; None
-        where none follow.
-    :param more: gives what is there and not in the grid yet, to come last.
-    :param renew: makes of an entry what it is now, as pages are handed out some entries at a time.
+    :param fetch: returns the entries after a name, and the name after which the next page starts,
+        or None on the last page.
+    :param more: returns the local files that are not in the grid yet. They are listed last.
+    :param renew: returns an entry's current state, since a page is consumed over several calls.
     """
 
     def __init__(
@@ -40,21 +41,23 @@ class Listing:
         self._after: str | None = ""
         self._is_over = False
 
-    def at_hand(self, number: int) -> Iterator[Stat]:
-        """Those from this number on that :meth:`load` has brought."""
+    def cached(self, number: int) -> Iterator[Stat]:
+        """Return the entries that :meth:`load` has prepared, from index `number` on."""
         return iter(self._ready[max(0, number - self._first) :])
 
     async def load(self, number: int) -> bool:
-        """Bring the entry with this number, and some behind it; whether there is one."""
+        """Prepare a batch of entries starting at index `number`, and return whether that entry
+        exists.
+        """
         if number < self._number or number == 0:
-            self._begin()  # as after rewinddir(3): what there is now
+            self._begin()  # as after rewinddir(3), list the current contents
         while number >= self._number + len(self._page) and not self._is_over:
             if self._after is None:
                 page, self._is_over = self._more(), True
             else:
                 page, self._after = await self._fetch(self._after)
-            self._number += len(self._page)  # not before: after an error the same page comes next
+            self._number += len(self._page)  # only now, so that a failed fetch is retried
             self._page = page
         self._first, start = number, number - self._number
-        self._ready = [*map(self._renew, self._page[start : start + AT_ONCE])]
+        self._ready = [*map(self._renew, self._page[start : start + BATCH_ENTRIES])]
         return bool(self._ready)

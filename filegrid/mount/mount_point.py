@@ -1,4 +1,4 @@
-"""Where something is mounted, what is there already, and how it comes away again."""
+"""Check mount points, list mounted grids, and unmount them."""
 
 from __future__ import annotations
 
@@ -12,40 +12,45 @@ from shlex import quote
 from filegrid.errors import AlreadyExists, GridError, InvalidRequest, NoSuchPath, NotAFolder
 
 KIND = "fuse.filegrid"
-"""As /proc/mounts and mount(8) name it."""
+"""The file system type in /proc/mounts and mount(8)."""
 
 UNMOUNT_SECONDS = 20.0
-"""It asks the kernel alone, and no grid."""
+"""The timeout for unmounting, which involves only the kernel and not the grid."""
 
 _TOOL = "fusermount3"
 _TO_INSTALL = "install the package fuse3"
 
 
 def prepare(folder: Path) -> Path:
-    """See that something can be mounted there; a mount whose process is gone is taken away.
+    """Check that a folder can be a mount point. A stale mount whose process has died is removed.
 
-    :returns: the absolute path, which the kernel will know it by.
-    :raises GridError: where nothing can be.
+    :returns: the absolute path, as the kernel will list it.
+    :raises GridError: if the folder cannot be used.
     """
-    place = folder.absolute()  # not resolve(): it would look at a mount that is dead
+    place = folder.absolute()  # resolve() would fail on a stale mount
     if str(place) in mounted():
         if _is_served(place):
             advice = f"filegrid umount {quote(str(folder))}"
-            raise AlreadyExists("a grid is mounted there already", str(folder), advice=advice)
+            raise AlreadyExists(
+                "a grid is already mounted on this folder", str(folder), advice=advice
+            )
         _unmount(place, lazily=True)
     place = place.resolve()
-    if str(place) in mounted():  # by another way
+    if str(place) in mounted():  # reached through a symbolic link
         return prepare(place)
     if not place.exists():
-        raise NoSuchPath("there is no such folder", str(folder), advice="make it: mkdir")
+        raise NoSuchPath(
+            "the mount point does not exist", str(folder), advice="create it with mkdir"
+        )
     if not place.is_dir():
-        raise NotAFolder("something is mounted on a folder, not on a file", str(folder))
+        raise NotAFolder("the mount point must be a folder, not a file", str(folder))
     return place
 
 
 def _is_served(place: Path) -> bool:
-    """Whether the process of a mount lives. Of room the kernel always asks it, and of little else:
-    it may have in mind what it knew."""
+    """Return whether a mount's process is alive. This uses statvfs, which the kernel never
+    caches.
+    """
     try:
         os.statvfs(place)
     except OSError as error:
@@ -54,17 +59,17 @@ def _is_served(place: Path) -> bool:
 
 
 def unmount(folder: Path) -> bool:
-    """Take a mount away, whatever state it is in.
+    """Unmount a grid, even if the mount is busy or stale.
 
-    :returns: whether it is gone altogether. Where somebody uses it the folder is free at once, and
-        those who have files open there keep them until they close them.
-    :raises InvalidRequest: where no grid is mounted there.
+    :returns: False if the mount was busy. The folder is then detached at once, but open files
+        remain usable until they are closed.
+    :raises InvalidRequest: if no grid is mounted on the folder.
     """
     place = str(folder.absolute())
     if place not in mounted():
         place = os.path.realpath(folder)
     if place not in mounted():
-        raise InvalidRequest("no grid is mounted there", str(folder))
+        raise InvalidRequest("no grid is mounted on this folder", str(folder))
     try:
         _unmount(Path(place), lazily=False)
         return True
@@ -74,15 +79,15 @@ def unmount(folder: Path) -> bool:
 
 
 def mounted() -> list[str]:
-    """The folders on which grids are mounted."""
+    """Return the mount points of all mounted grids."""
     # As bytes: a path need not be UTF-8, and str.splitlines also splits at form feeds and the like.
     table = Path("/proc/self/mounts").read_bytes()
     lines = [os.fsdecode(line).split(" ") for line in table.split(b"\n") if line]
-    return [_plain(line[1]) for line in lines if line[2] == KIND]
+    return [_unescape(line[1]) for line in lines if line[2] == KIND]
 
 
-def _plain(place: str) -> str:
-    """Without the escapes for spaces and the like."""
+def _unescape(place: str) -> str:
+    """Decode the octal escapes in a path from /proc/mounts."""
     return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), place)
 
 
@@ -93,8 +98,8 @@ def _unmount(place: Path, *, lazily: bool) -> None:
             command, capture_output=True, text=True, timeout=UNMOUNT_SECONDS, check=False
         )
     except FileNotFoundError:
-        raise NoSuchPath("there is no such program", _TOOL, advice=_TO_INSTALL) from None
+        raise NoSuchPath("the program is not installed", _TOOL, advice=_TO_INSTALL) from None
     except subprocess.TimeoutExpired:
-        raise GridError("the kernel does not let it go", str(place)) from None
+        raise GridError("unmounting timed out", str(place)) from None
     if done.returncode:
-        raise GridError(" ".join(done.stderr.split()) or "it cannot be unmounted", str(place))
+        raise GridError(" ".join(done.stderr.split()) or "unmounting failed", str(place))

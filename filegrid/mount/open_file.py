@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Sequence
 
 from filegrid.client import Capacity, Change, Content, FileEditor, GridClient, Stat
-from filegrid.mount.read_ahead import Ahead
+from filegrid.mount.read_ahead import ReadAhead
 from filegrid.runtime import Bytes
 
 
@@ -16,7 +16,7 @@ class OpenFile(FileEditor):
     :param noted: called with each new version, and whether another client wrote that version.
     :ivar users: the number of open handles.
     :ivar changed_by: the processes that have written since the last publication.
-    :ivar told: the last change of its path by another client since the last version.
+    :ivar last_change: the last change of its path by another client since the last version.
     :ivar replaced: the content id of the version that another client has replaced.
     """
 
@@ -26,7 +26,7 @@ class OpenFile(FileEditor):
         path: str,
         content: Content | None,
         capacity: Callable[[], Awaitable[Capacity]],
-        ahead: Ahead,
+        ahead: ReadAhead,
         noted: Callable[[OpenFile, Stat, bool], None],
         *,
         mode: int | None = None,
@@ -35,7 +35,7 @@ class OpenFile(FileEditor):
         super().__init__(client, path, content, capacity, mode=mode, is_exclusive=is_exclusive)
         self.users = 0
         self.changed_by: set[int] = set()
-        self.told: Change | None = None
+        self.last_change: Change | None = None
         self.replaced = b""
         self._ahead = ahead
         self._noted = noted

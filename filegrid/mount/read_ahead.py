@@ -1,7 +1,7 @@
-"""Reading for the kernel, which asks for up to 1 MiB at a time, several at once, in any order.
+"""Read-ahead for the kernel's reads, which are up to 1 MiB, concurrent and in any order.
 
-Whoever goes on where somebody has read gets what comes next ahead of time. Whoever jumps about, as
-readers of Parquet do between its columns, gets just what was asked for.
+Sequential reads trigger prefetching. Random reads, such as those across Parquet columns, fetch only
+the requested bytes.
 """
 
 from __future__ import annotations
@@ -15,26 +15,29 @@ from filegrid.client import SEGMENT_BYTES, Content
 from filegrid.errors import GridError
 
 FIRST_BYTES = 512 * 1024
-"""Fetched where somebody goes on for the first time; each next piece is twice as long, up to 4 MiB:
-a column of Parquet may end soon."""
+"""The size of the first prefetch. Each further one doubles, up to 4 MiB, since a Parquet column may
+end soon.
+"""
 
 AHEAD_SEGMENTS = 2
 
 NEAR_BYTES = 2 * 1024 * 1024
-"""So far apart are requests that the kernel makes at the same time."""
+"""The distance within which concurrent kernel reads count as sequential."""
 
 MAX_RUNS = 16
-"""Places at which files are read forward at the same time, with some 16 MiB each."""
+"""The maximum number of sequential runs that are tracked, each using about 16 MiB."""
 
 
-class Ahead:
-    """What is fetched ahead, for all files of a mount."""
+class ReadAhead:
+    """The read-ahead cache for all files of a mount."""
 
     def __init__(self) -> None:
-        self._runs: list[_Run] = []  # the one that was used last is the last
+        self._runs: list[_Run] = []  # least recently used first
 
     async def read(self, content: Content, offset: int, length: int) -> list[memoryview]:
-        """As :meth:`Content.pieces`."""
+        """Read a range like :meth:`Content.pieces`, using prefetched data if the read is
+        sequential.
+        """
         end = min(offset + length, content.stat.size)
         if offset >= end:
             return []
@@ -51,13 +54,13 @@ class Ahead:
         try:
             return await run.read(offset, end)
         except GridError:
-            if run not in self._runs:  # it was closed meanwhile, and so what it fetched
+            if run not in self._runs:  # the run was closed, which cancelled its fetches
                 return await content.pieces(offset, end - offset)
-            self._end([run])  # whoever reads again begins anew
+            self._end([run])  # the next read starts a new run
             raise
 
     def forget(self, content: Content) -> None:
-        """Nobody reads it any more."""
+        """Discard the prefetched data of a file version that is no longer read."""
         self._end([run for run in self._runs if run.content is content])
 
     def _end(self, runs: list[_Run]) -> None:
@@ -68,14 +71,14 @@ class Ahead:
 
 
 class _Run:
-    """Somebody goes forward.
+    """One sequential read through a file.
 
-    :param at: where he has come to.
+    :param at: the offset that the reader has reached.
     """
 
     def __init__(self, content: Content, at: int) -> None:
         self.content = content
-        self._first = self._next = at  # what is held, or on its way
+        self._first = self._next = at  # the range that is cached or being fetched
         self._bytes = FIRST_BYTES
         self._segments: deque[_Segment] = deque()
 
@@ -103,14 +106,14 @@ class _Run:
 
     def _fetch_next(self) -> None:
         start, size = self._next, self.content.stat.size
-        # They end at multiples of their length, and so mostly within one chunk.
+        # Align segments to their size, so that most lie within one chunk.
         self._next = min(size, start - start % self._bytes + self._bytes)
         self._segments.append(_Segment(self.content, start, self._next))
         self._bytes = min(2 * self._bytes, SEGMENT_BYTES)
 
 
 class _Segment:
-    """Bytes that are held, or on their way."""
+    """A range of a file that is cached or being fetched."""
 
     def __init__(self, content: Content, start: int, end: int) -> None:
         self.start = start
@@ -118,10 +121,12 @@ class _Segment:
         self._outcome: list[memoryview] | GridError | None = None
         self._waiting: list[Deferred[None]] = []
         self._fetching = Deferred.fromCoroutine(content.pieces(start, end - start))
-        self._fetching.addBoth(self._came)
+        self._fetching.addBoth(self._on_fetched)
 
     async def read(self, offset: int, end: int) -> list[memoryview]:
-        """What it has between these places of the file."""
+        """Return the segment's bytes between the file offsets `offset` and `end`, waiting if
+        necessary.
+        """
         if self._outcome is None:
             waiting: Deferred[None] = Deferred()
             self._waiting.append(waiting)
@@ -137,17 +142,17 @@ class _Segment:
         return found
 
     def close(self) -> None:
-        """Nobody will come for it; who waits is served."""
+        """Cancel the fetch, unless a reader is waiting for it."""
         if not self._waiting:
             self._fetching.cancel()
 
-    def _came(self, outcome: list[memoryview] | Failure) -> None:
+    def _on_fetched(self, outcome: list[memoryview] | Failure) -> None:
         if not isinstance(outcome, Failure):
             self._outcome = outcome
         elif isinstance(outcome.value, GridError):
             self._outcome = outcome.value
         else:
-            self._outcome = GridError("it was not read to the end")
+            self._outcome = GridError("the read was interrupted")
         waiting, self._waiting = self._waiting, []
         for one in waiting:
             if not one.called:

@@ -1,4 +1,4 @@
-"""What the kernel wants to hear: attributes and errors, by their numbers."""
+"""Convert stats and errors into the stat(2) fields and errno values that the kernel expects."""
 
 from __future__ import annotations
 
@@ -11,35 +11,35 @@ from filegrid.client import Stat
 from filegrid.errors import ContentCollected, DeadlineExceeded, InvalidPath, VersionConflict
 from filegrid.mount.tree import changed_ns
 
-USUAL_MODES = {
+DEFAULT_MODES = {
     "file": modes.S_IFREG | 0o644,
     "folder": modes.S_IFDIR | 0o755,
     "link": modes.S_IFLNK | 0o777,
 }
-"""Of those of which nobody has said another."""
+"""The modes of entries that have no stored mode."""
 
 READ_BYTES = 128 * 1024
-"""What programs read at once that ask for the best length."""
+"""The preferred I/O size that is reported to programs."""
 
 _BLOCK = 512
-"""As stat(2) counts them."""
+"""The unit of ``st_blocks``."""
 
 
 def attributes(stat: Stat, path: str, uid: int, gid: int) -> dict[str, int]:
-    """As stat(2) has them.
+    """Return the stat(2) fields of an entry.
 
-    :param path: its inode number is made of it, so that it is the same at every look.
+    :param path: the path from which the inode number is derived, so that the number is stable.
     """
-    mode = USUAL_MODES[stat.kind]
+    mode = DEFAULT_MODES[stat.kind]
     if stat.mode is not None and stat.kind != "link":
         mode = modes.S_IFMT(mode) | stat.mode
     size = len(os.fsencode(stat.target)) if stat.kind == "link" else stat.size
     modified_ns = stat.dated_ns
     number = int.from_bytes(blake2b(os.fsencode(path), digest_size=8).digest(), "big")
     return {
-        "st_ino": number | 2,  # neither 0 nor 1, which mean something
+        "st_ino": number | 2,  # 0 and 1 are reserved
         "st_mode": mode,
-        "st_nlink": 1,  # of a folder: nobody has counted those below it
+        "st_nlink": 1,  # for a folder, 1 means that subfolders are not counted
         "st_uid": uid,
         "st_gid": gid,
         "st_size": size,
@@ -51,10 +51,10 @@ def attributes(stat: Stat, path: str, uid: int, gid: int) -> dict[str, int]:
     }
 
 
-def number_of(error: Exception, path: str | None) -> int:
-    """The errno of an error; EIO for all that a program cannot expect of a disk.
+def errno_of(error: Exception, path: str | None) -> int:
+    """Return the errno for an error, or EIO if a local file system has no equivalent.
 
-    :param path: that the kernel named.
+    :param path: the path in the kernel's request.
     """
     if isinstance(error, (VersionConflict, ContentCollected)):
         return errno.ESTALE

@@ -1,4 +1,4 @@
-"""Everything that can be asked of a mounted folder."""
+"""The file system operations of a mounted folder, independent of FUSE."""
 
 from __future__ import annotations
 
@@ -16,106 +16,110 @@ from filegrid.errors import (
     NotAFolder,
     VersionConflict,
 )
-from filegrid.mount.attribute_cache import MAX_KNOWN, Known
-from filegrid.mount.hidden_files import HIDDEN, Leaving
+from filegrid.mount.attribute_cache import MAX_CACHED_PATHS, AttributeCache
+from filegrid.mount.hidden_files import HIDDEN, PendingRemovals
 from filegrid.mount.listing import Listing
 from filegrid.mount.open_file import OpenFile
-from filegrid.mount.read_ahead import Ahead
+from filegrid.mount.read_ahead import ReadAhead
 from filegrid.net.tasks import Tasks
 
-ROOM_SECONDS = 2.0
-"""For which an answer about the room serves: file managers ask all the time."""
+CAPACITY_CACHE_SECONDS = 2.0
+"""How long the free space is cached. File managers ask for it constantly."""
 
 
 _GONE = frozenset({"moved", "removed"})
-"""Changes that have the version of what was there before."""
+"""The kinds of change that carry the version of the entry that was moved or removed."""
 
 
-class Tree:
-    """A folder of the grid, as the kernel sees it. Its paths begin at the mount point.
+class MountTree:
+    """A folder of the grid as a file system. Paths are relative to the mount point.
 
-    Methods raise OSError, which all errors that a program may expect of a file system are, or
-    another GridError.
+    Methods raise OSError for ordinary file system errors, and GridError for all others.
 
-    :param top: the folder that is mounted.
-    :ivar changed: told of paths at which somebody else has changed something, and whether the
-        file that was there is open here.
+    :param top: the mounted folder.
+    :ivar changed: called with each path that another client has changed, and whether the file that
+        it replaced is open here.
     """
 
     def __init__(self, client: GridClient, top: str = "/") -> None:
         self._client = client
         self._top = lookup_path(top).rstrip("/")
         self.changed: Callable[..., None] = lambda path, *, replaced=False: None
-        self._known = Known(client, self._top or "/", self._told)
-        self._ahead = Ahead()
-        self._files: dict[str, OpenFile] = {}  # by their paths in the grid
-        self._cached: dict[str, bytes] = {}  # contents of which the kernel may have kept pages
-        self._room: tuple[float, Capacity] | None = None
-        self._leaving = Leaving(client.runtime.clock, self._remove)
+        self._attributes = AttributeCache(client, self._top or "/", self._on_change)
+        self._ahead = ReadAhead()
+        self._files: dict[str, OpenFile] = {}  # by grid path
+        self._cached: dict[str, bytes] = {}  # the content id that the kernel may have cached
+        self._capacity: tuple[float, Capacity] | None = None
+        self._removals = PendingRemovals(client.runtime.clock, self._remove)
         self._tasks = Tasks("following open files")
 
     async def start(self) -> None:
-        """:raises NoSuchPath, NotAFolder: where there is no such folder."""
+        """Check the mounted folder and start watching it for changes.
+
+        :raises NoSuchPath, NotAFolder: if the folder does not exist.
+        """
         if not (await self._client.stat(self._top or "/")).is_folder:
             raise NotAFolder("only folders can be mounted", self._top)
-        self._known.start()
+        self._attributes.start()
 
     async def stop(self) -> None:
-        """What is open and was not published is given up."""
-        await self._leaving.finish()
-        await self._known.stop()
+        """Finish pending removals and close all files. Unpublished changes are discarded."""
+        await self._removals.finish()
+        await self._attributes.stop()
         await self._tasks.stop()
         for file in [*self._files.values()]:
             await file.close()
 
-    # Looking
+    # Lookups
 
     async def look(self, path: str) -> Stat:
-        """What has this path; a folder with the time at which its names were changed last."""
-        place = self._place(path)
+        """Return the stat of a path. A folder's times include the last observed change of its
+        names.
+        """
+        place = self._grid_path(path)
         if place not in self._files:
-            await self._leaving.settled(place)
+            await self._removals.settled(place)
         if place in self._files:
             return self._files[place].stat
-        stat = await self._known.find(place)
+        stat = await self._attributes.find(place)
         if stat is None:
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
-        return self._as_now(stat)
+        return self._refreshed(stat)
 
     def listing(self, path: str) -> Listing:
-        """What is in a folder."""
-        place = self._place(path)
+        """Return a listing of a folder."""
+        place = self._grid_path(path)
         new_files = partial(self._new_files, place)
-        return Listing(partial(self._page, place), new_files, self._as_now)
+        return Listing(partial(self._page, place), new_files, self._refreshed)
 
     async def room(self) -> Capacity:
         now = self._client.runtime.clock.seconds()
-        if self._room is None or now - self._room[0] > ROOM_SECONDS:
-            self._room = now, await self._client.capacity(self._top or "/")
-        return self._room[1]
+        if self._capacity is None or now - self._capacity[0] > CAPACITY_CACHE_SECONDS:
+            self._capacity = now, await self._client.capacity(self._top or "/")
+        return self._capacity[1]
 
     # Contents
 
     async def open(self, path: str, *, truncate: bool = False) -> tuple[OpenFile, bool]:
-        """A file to read or change; :meth:`release` it.
+        """Open a file for reading or writing. Close it with :meth:`release`.
 
-        :returns: also whether what the kernel has kept of the file is still what it holds.
+        :returns: the file, and whether the kernel's cached pages of it are still valid.
         """
-        place = self._place(path)
-        await self._leaving.settled(place)
+        place = self._grid_path(path)
+        await self._removals.settled(place)
         file = self._files.get(place)
         if file is None:
             try:
                 content = await self._client.open_read(place)
             except NoSuchPath:
-                self._known.drop(place)  # the kernel looks the name up again
+                self._attributes.drop(place)  # the kernel looks the name up again
                 raise
             opened = OpenFile(self._client, place, content, self.room, self._ahead, self._noted)
-            file = self._files.setdefault(place, opened)  # unless somebody else was quicker
+            file = self._files.setdefault(place, opened)  # a concurrent open may have won
         file.users += 1
-        known = self._known.at_hand(place)
-        if known is not None and known.version < file.stat.version:  # of which nobody has told yet
-            self._known.changed(place, file.stat)
+        known = self._attributes.cached(place)
+        if known is not None and known.version < file.stat.version:  # the change feed is behind
+            self._attributes.changed(place, file.stat)
             self.changed(path)
         is_kept = self._cached.get(place) == file.stat.content_id
         self._keeps(place, file.stat)
@@ -132,12 +136,12 @@ class Tree:
         :param truncate: publishing replaces a file that another client has created (O_TRUNC).
         :raises AlreadyExists: if neither option is set and the grid has the path: open it instead.
         """
-        place = self._place(path)
-        await self._leaving.settled(place)
+        place = self._grid_path(path)
+        await self._removals.settled(place)
         if not (is_exclusive or truncate or place in self._files):
-            self._known.drop(place)  # a cached "not found" lags behind other clients
-            if await self._known.find(place) is not None:
-                raise AlreadyExists("another client has created it", place)
+            self._attributes.drop(place)  # a cached "not found" lags behind other clients
+            if await self._attributes.find(place) is not None:
+                raise AlreadyExists("another client has created the file", place)
         if (file := self._files.get(place)) is None:
             file = self._files[place] = OpenFile(
                 self._client,
@@ -155,24 +159,31 @@ class Tree:
         return file
 
     async def release(self, file: OpenFile) -> None:
-        """One of those who had it open has closed it. What was not published by then, as somebody
-        wrote to it by a mapping, is published now."""
+        """Close one handle of a file.
+
+        Closing the last handle publishes any remaining changes, such as writes through a memory
+        mapping.
+        """
         file.users -= 1
         if file.users:
             return
         try:
             await file.publish()
         except BaseException:
-            self._cached.pop(file.path, None)  # the kernel has seen what nobody will see again
+            self._cached.pop(file.path, None)  # the kernel's pages hold data that was lost
             raise
         finally:
-            if not file.users:  # nobody has opened it meanwhile
+            if not file.users:  # unless it was reopened meanwhile
                 if self._files.get(file.path) is file:
                     del self._files[file.path]
                 await file.close()
 
     async def truncate(self, path: str, size: int, file: OpenFile | None = None) -> None:
-        """:param file: where whoever asks has it open, and publishes it later."""
+        """Set the size of a file.
+
+        :param file: the caller's open handle, if any. The change is then published later, with the
+            file.
+        """
         if file is not None:
             await file.truncate(size)
             return
@@ -186,80 +197,86 @@ class Tree:
     # Names
 
     async def make_folder(self, path: str, mode: int) -> None:
-        place = self._place(path)
-        await self._leaving.settled(place)
-        self._known.making(place)
+        place = self._grid_path(path)
+        await self._removals.settled(place)
+        self._attributes.making(place)
         try:
             stat = await self._client.mkdir(place, attributes=Attributes(mode=mode & 0o777))
         except BaseException:
-            self._known.drop(place, below=True)
+            self._attributes.drop(place, below=True)
             raise
-        self._is_now(place, stat)
+        self._record(place, stat)
 
     async def make_link(self, path: str, target: str) -> None:
-        place = self._place(path)
-        await self._leaving.settled(place)
-        self._is_now(place, await self._client.symlink(target, place))
+        place = self._grid_path(path)
+        await self._removals.settled(place)
+        self._record(place, await self._client.symlink(target, place))
 
     async def remove(self, path: str) -> None:
-        """A file or an empty folder."""
-        place = self._place(path)
-        await self._leaving.settled(place, below=True)
+        """Remove a file or an empty folder."""
+        place = self._grid_path(path)
+        await self._removals.settled(place, below=True)
         file = self._files.get(place)
         if file is not None and file.is_removed:
-            return  # it has a hidden name, and is closed soon
+            return  # a hidden file, which is about to be closed
         if any(one != place and not self._files[one].is_removed for one in self._open_in(place)):
-            raise FolderNotEmpty("files in it are open", place)
+            raise FolderNotEmpty("the folder contains open files", place)
         await self._remove(place)
 
     async def rename(self, path: str, target: str, *, replace: bool = True) -> None:
-        """:param replace: a file that is there, or an empty folder."""
-        place, goal = self._place(path), self._place(target)
+        """Rename a file or folder.
+
+        :param replace: whether to replace an existing file or empty folder.
+        """
+        place, goal = self._grid_path(path), self._grid_path(target)
         if goal.rpartition("/")[2].startswith(HIDDEN) and place in self._files:
             await self._hide(place, goal)
             return
-        is_leaving = replace and self._leaving.is_replaced(goal)
+        is_leaving = replace and self._removals.is_replaced(goal)
         try:
             if not is_leaving:
-                await self._leaving.settled(goal)
-            await self._leaving.settled(place, below=True)
-            for one in self._open_in(place):  # the grid can only rename what it has
+                await self._removals.settled(goal)
+            await self._removals.settled(place, below=True)
+            for one in self._open_in(place):  # the grid can only rename published files
                 await self._files[one].publish()
             stat = await self._client.rename(place, goal, overwrite=replace)
             for one in self._open_in(place):
                 file = self._files.pop(one)
                 file.path = goal + one[len(place) :]
                 self._files[file.path] = file
-            self._is_now(place, None, below=stat.is_folder)
-            self._is_now(goal, stat, below=stat.is_folder)
+            self._record(place, None, below=stat.is_folder)
+            self._record(goal, stat, below=stat.is_folder)
             self._cached[goal] = self._cached.pop(place, b"")
         finally:
             if is_leaving:
-                self._leaving.over(goal)
+                self._removals.over(goal)
 
     async def set_aside(self, path: str, hidden: str) -> None:
-        """Others have replaced or removed this file, and who has it open here keeps what it was."""
-        place, goal = self._place(path), self._place(hidden)
+        """Hide an open file that another client has replaced or removed. Its readers keep the old
+        version.
+        """
+        place, goal = self._grid_path(path), self._grid_path(hidden)
         file = self._files.get(place)
-        # What was changed here is told when it is published; and it may be another one by now.
+        # Local changes report their conflict when published. The path may also hold another file by
+        # now.
         if file is None or file.is_changed or file.replaced != file.stat.content_id:
             raise OSError(errno.EBUSY, os.strerror(errno.EBUSY), path)
         del self._files[place]
         file.path, file.is_removed, file.is_outdated = goal, True, True
         self._files[goal] = file
-        self._known.drop(place)
+        self._attributes.drop(place)
 
     async def say(
         self, path: str, *, mode: int | None = None, modified_ns: int | None = None
     ) -> None:
-        """Of a file or folder: who may do what with it, or when it was changed."""
-        place = self._place(path)
-        await self._leaving.settled(place)
+        """Set the mode or the modification time of a file or folder."""
+        place = self._grid_path(path)
+        await self._removals.settled(place)
         said = Attributes(mode=mode, modified_ns=modified_ns, changed_ns=self._now_ns())
         file = self._files.get(place)
         if file is not None and (file.is_removed or await file.add_attributes(said)):
             return
-        known = self._known.at_hand(place)
+        known = self._attributes.cached(place)
         set_attributes = partial(
             self._client.set_attributes,
             mode=mode,
@@ -270,18 +287,18 @@ class Tree:
             stat = await set_attributes(known._replace(path=place) if known else place)
         except VersionConflict:  # the cached version was out of date
             stat = await set_attributes(place)
-        self._known.changed(place, stat)
+        self._attributes.changed(place, stat)
         if file is not None:
             file.update_stat(stat)
 
     async def sync(self, path: str) -> None:
-        """Return once all that was done to the names in a folder is in the grid."""
-        await self._leaving.settled(self._place(path), below=True)
+        """Wait until all changes to the names in a folder have reached the grid."""
+        await self._removals.settled(self._grid_path(path), below=True)
 
-    # Inside
+    # Helpers
 
-    def _place(self, path: str) -> str:
-        """Where this is in the grid."""
+    def _grid_path(self, path: str) -> str:
+        """Convert a path in the mount to a grid path."""
         return (self._top + path).rstrip("/") or "/"
 
     async def _truncate_opened(self, file: OpenFile) -> None:
@@ -292,27 +309,29 @@ class Tree:
             raise
 
     async def _page(self, place: str, after: str) -> tuple[list[Stat], str | None]:
-        moment = self._known.moment
+        moment = self._attributes.moment
         page, following = await self._client.list_page(place, after)
-        self._known.listed(moment, page)
-        return [one for one in page if one.path not in self._leaving], following
+        self._attributes.listed(moment, page)
+        return [one for one in page if one.path not in self._removals], following
 
-    def _as_now(self, stat: Stat) -> Stat:
-        """What the grid said a moment ago, with what was done here since. The kernel believes each
-        length that it hears, and would append to a file there."""
+    def _refreshed(self, stat: Stat) -> Stat:
+        """Update a stat from the grid with later local changes.
+
+        The kernel trusts every size that it receives, and would append at a stale one.
+        """
         file = self._files.get(stat.path)
         if file is not None:
             return file.stat._replace(path=stat.path)
-        stat = self._known.at_hand(stat.path) or stat
+        stat = self._attributes.cached(stat.path) or stat
         if stat.is_folder:
-            at_ns = self._known.folder_ns(stat.path)
+            at_ns = self._attributes.folder_ns(stat.path)
             return stat._replace(
                 modified_ns=max(stat.dated_ns, at_ns), changed_ns=max(changed_ns(stat), at_ns)
             )
         return stat
 
     def _open_in(self, place: str) -> list[str]:
-        """The paths of open files there: itself, or all that are below it."""
+        """Return the paths of the open files at or below `place`."""
         return [one for one in self._files if one == place or one.startswith(f"{place}/")]
 
     def _new_files(self, place: str) -> list[Stat]:
@@ -323,10 +342,10 @@ class Tree:
             if file.is_new and not file.is_removed and path.rpartition("/")[0] + "/" == within
         ]
 
-    def _is_now(self, place: str, stat: Stat | None, *, below: bool = False) -> None:
-        """We have made, moved or removed it."""
-        self._known.changed(place, stat, below=below)
-        self._known.touched(place, self._now_ns())
+    def _record(self, place: str, stat: Stat | None, *, below: bool = False) -> None:
+        """Update the cache after this mount has created, moved or removed an entry."""
+        self._attributes.changed(place, stat, below=below)
+        self._attributes.touched(place, self._now_ns())
 
     def _now_ns(self) -> int:
         return round(self._client.runtime.wall_seconds() * NANOSECONDS)
@@ -338,38 +357,40 @@ class Tree:
         """
         if is_foreign:
             self.changed(self._path(file.path))
-        if self._known.at_hand(file.path):
-            self._known.changed(file.path, stat)
+        if self._attributes.cached(file.path):
+            self._attributes.changed(file.path, stat)
         else:
-            self._is_now(file.path, stat)
+            self._record(file.path, stat)
         self._keeps(file.path, stat)
-        told, file.told = file.told, None
-        if told is not None and (told.kind in _GONE or told.version > stat.version):
-            self._known.drop(file.path)  # others were quicker than the answer to us
-            self._tasks.begin(self._follow(file, told))
+        last_change, file.last_change = file.last_change, None
+        if last_change is not None and (
+            last_change.kind in _GONE or last_change.version > stat.version
+        ):
+            self._attributes.drop(file.path)  # another client's change overtook our response
+            self._tasks.begin(self._follow(file, last_change))
 
     def _keeps(self, place: str, stat: Stat) -> None:
-        if len(self._cached) >= MAX_KNOWN:
+        if len(self._cached) >= MAX_CACHED_PATHS:
             self._cached.clear()
         self._cached[place] = stat.content_id
 
     async def _remove(self, place: str) -> None:
         await self._client.remove(place)
-        self._is_now(place, None)  # and nothing was below it
+        self._record(place, None)  # nothing was below it
 
     async def _hide(self, place: str, hidden: str) -> None:
-        """It is removed, or replaced, and somebody has it open: see :mod:`.leaving`."""
+        """Hide an open file that is being removed or replaced. See :mod:`.hidden_files`."""
         file = self._files[place]
-        if file.is_sent:  # which can only be read again as what has the path
+        if file.is_sent:  # uploaded data is readable only once published
             await file.publish()
         self._files.pop(place, None)  # it may be closed by now
         file.is_removed = True
         file.path = hidden
         self._files[hidden] = file
         if not file.is_new:
-            self._leaving.add(place)
+            self._removals.add(place)
 
-    def _told(self, change: Change, is_known: bool) -> None:
+    def _on_change(self, change: Change, is_known: bool) -> None:
         for place in filter(None, (change.path, change.source)):
             file = self._files.get(place)
             is_gone = change.kind == "removed" or place == change.source
@@ -377,34 +398,36 @@ class Tree:
                 if not is_known:
                     self.changed(self._path(place))
             elif is_gone or file.stat.version != change.version:
-                file.told = change
+                file.last_change = change
                 self._tasks.begin(self._follow(file, change))
 
     def _path(self, place: str) -> str:
-        """What the kernel calls it."""
+        """Convert a grid path to a path in the mount."""
         return place[len(self._top) :] or "/"
 
     async def _follow(self, file: OpenFile, change: Change) -> None:
-        """Somebody has changed what an open file was, perhaps: look what has its path now."""
+        """Refresh an open file after another client may have changed its path."""
         place, old = file.path, file.stat
         try:
             content = await self._client.open_read(place)
         except (NoSuchPath, NotAFolder, IsAFolder):
             content = None
         if file.path != place or file.is_changed or file.stat.content_id != old.content_id:
-            return  # we have gone on meanwhile
+            return  # the file has changed locally meanwhile
         if content is not None and content.stat.content_id == old.content_id:
             file.update_stat(content.stat)
         elif content is None or change.kind != "appended":
             file.replaced = old.content_id
             self.changed(self._path(place), replaced=True)
             return
-        elif content.stat.version == change.version:  # else more is going to be told
-            file.follow_append(content)  # whoever reads a log to its end goes on there
+        elif content.stat.version == change.version:  # otherwise more changes follow
+            file.follow_append(content)  # so that readers of a log see the new data
         self.changed(self._path(place))
 
 
 def changed_ns(stat: Stat) -> int:
-    """When its contents or attributes were changed last; nobody can set this time, so it tells
-    programs that make backups what has come here with an old one."""
+    """Return an entry's ctime: the last change of its contents or attributes.
+
+    Programs cannot set this time, so backup tools use it to detect new files with an old mtime.
+    """
     return stat.came_ns if stat.changed_ns is None else stat.changed_ns

@@ -22,11 +22,11 @@ from twisted.internet.protocol import Factory
 from filegrid import __version__
 from filegrid.config.settings import Settings
 from filegrid.errors import Busy, NotPermitted
-from filegrid.http.connection import Connection, make_room
+from filegrid.http.connection import Connection, close_oldest_idle
 from filegrid.http.messages import Answer, HttpError, Request
 from filegrid.model import Address, Identity
 from filegrid.monitoring.exposition import CONTENT_TYPE, Family, exposition, sample
-from filegrid.monitoring.process import process_figures
+from filegrid.monitoring.process import process_metrics
 from filegrid.net.transport.network import cannot_listen
 from filegrid.net.transport.public_listener import PublicCredentials, PublicListener, PublicSide
 from filegrid.net.transport.records import Slabs
@@ -92,7 +92,7 @@ class Monitor:
         self, peer: str, identity: Identity | None, *, is_local: bool = False
     ) -> Connection:
         """Accept a connection. Raise Busy if the limit is reached and none is idle."""
-        if len(self._connections) >= MAX_CONNECTIONS and not make_room(self._connections):
+        if len(self._connections) >= MAX_CONNECTIONS and not close_oldest_idle(self._connections):
             raise Busy(f"too many monitoring connections (the limit is {MAX_CONNECTIONS})")
 
         async def answer(request: Request) -> Answer:
@@ -154,7 +154,7 @@ class Monitor:
         )
         yield from self._node.figures()
         yield self._runtime.tracer.calls.family()
-        yield from process_figures()
+        yield from process_metrics()
 
 
 def is_local(address: Address) -> bool:

@@ -84,10 +84,11 @@ class Exchanges(ConnectionCase):
         self.wire.send(b"a" * 1000)
         self.assertEqual(self.successResultOf(first), b"a" * 1000)
         self.assertFalse(self.wire.paused)
-        self.wire.send(b"b" * connection.HELD_BYTES)
+        self.wire.send(b"b" * connection.MAX_BUFFERED_BYTES)
         self.assertTrue(self.wire.paused)
         self.assertEqual(
-            len(self.successResultOf(Deferred.fromCoroutine(body.next()))), connection.HELD_BYTES
+            len(self.successResultOf(Deferred.fromCoroutine(body.next()))),
+            connection.MAX_BUFFERED_BYTES,
         )
         following = Deferred.fromCoroutine(body.next())
         self.assertFalse(self.wire.paused)
@@ -120,7 +121,7 @@ class Exchanges(ConnectionCase):
         self.wire.send(b"de" + ask(target="/next"))
         self.assertEqual(self.requests[-1].target, b"/next")
         self.answers[1].callback(Answer())
-        self.wire.send(ask("PUT", "/", f"Content-Length: {2 * connection.DROPPED_BYTES}"))
+        self.wire.send(ask("PUT", "/", f"Content-Length: {2 * connection.MAX_DISCARD_BYTES}"))
         self.answers[2].callback(Answer())
         self.assertTrue(self.wire.closed)
 
@@ -232,10 +233,10 @@ class Streams(ConnectionCase):
         self.wire.unsent_bytes = 1000_000  # as of one large piece, of which some is taken in time
         self.wire.send(ask())
         for _ in range(3):
-            self.wire.unsent_bytes -= connection.TAKE_BYTES
-            self.clock.advance(connection.TAKE_SECONDS)
+            self.wire.unsent_bytes -= connection.MIN_SEND_BYTES
+            self.clock.advance(connection.SEND_SECONDS)
             self.assertFalse(self.wire.aborted)
-        self.clock.advance(connection.TAKE_SECONDS)
+        self.clock.advance(connection.SEND_SECONDS)
         self.assertTrue(self.wire.aborted and self.closed)
 
     def test_broken_off(self) -> None:

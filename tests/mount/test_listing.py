@@ -21,7 +21,7 @@ class Listings(SynchronousTestCase):
         self.following = {"": "b", "b": "c", "c": None}
         self.asked: list[str] = []
         self.is_away = False
-        self.patch(listing, "AT_ONCE", 1)
+        self.patch(listing, "BATCH_ENTRIES", 1)
         self.listing = Listing(self.fetch, lambda: [stat("new")])
 
     async def fetch(self, after: str) -> Page:

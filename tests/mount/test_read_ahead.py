@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.client.read.content import Content
-from filegrid.mount.read_ahead import MAX_RUNS, Ahead
+from filegrid.mount.read_ahead import MAX_RUNS, ReadAhead
 
 MIB = 1024 * 1024
 
@@ -38,7 +38,7 @@ class _Slow:
 class Reading(SynchronousTestCase):
     def test_many_readers(self) -> None:
         """Who is read to loses his place when many others begin to read, and no byte."""
-        ahead, file = Ahead(), _Slow()
+        ahead, file = ReadAhead(), _Slow()
 
         def read(one: _Slow, offset: int) -> Deferred[Any]:
             return Deferred.fromCoroutine(ahead.read(cast(Content, one), offset, MIB))

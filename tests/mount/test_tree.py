@@ -6,8 +6,8 @@ import errno
 
 from filegrid.errors import NotAFolder
 from filegrid.mount import attribute_cache
-from filegrid.mount.replies import attributes, number_of
-from filegrid.mount.tree import Tree
+from filegrid.mount.replies import attributes, errno_of
+from filegrid.mount.tree import MountTree
 from tests.grid.case import CHUNK, GridCase, content
 
 
@@ -19,7 +19,7 @@ class TreeCase(GridCase):
         self.grid.advance(2)  # until the heads have agreed on the last level
         if self.top != "/":
             self.run_(self.client.mkdir(self.top, parents=True))
-        self.tree = Tree(self.client, self.top)
+        self.tree = MountTree(self.client, self.top)
         self.run_(self.tree.start())
         self.other = self.new_client("client-2")
 
@@ -57,7 +57,7 @@ class Looking(TreeCase):
         self.assertTrue(self.run_(self.tree.look("/")).is_folder)
         self.assertIsNone(self.size("/beside"))
         with self.assertRaises(NotAFolder):
-            self.run_(Tree(self.client, "/a/b/f").start())
+            self.run_(MountTree(self.client, "/a/b/f").start())
 
     def test_changes_of_others(self) -> None:
         """What was seen is not asked for again until somebody changes it."""
@@ -105,7 +105,7 @@ class Looking(TreeCase):
         """However much others do in a folder that was made here, little of it is kept in mind."""
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
-        self.patch(attribute_cache, "MAX_KNOWN", 3)
+        self.patch(attribute_cache, "MAX_CACHED_PATHS", 3)
         self.tree._known._stats.capacity = 3
         for number in range(9):
             self.run_(self.other.write_bytes(f"/a/b/new/{number}", b"1"))
@@ -129,7 +129,7 @@ class Looking(TreeCase):
         for name, expected in (("x" * 256, errno.ENAMETOOLONG), ("\udcff", errno.EILSEQ)):
             for path in (f"/{name}", f"/new/{name}"):
                 error = self.failureResultOf(self.begin(self.tree.look(path))).value
-                self.assertEqual(number_of(error, path), expected)
+                self.assertEqual(errno_of(error, path), expected)
 
 
 class Reading(TreeCase):

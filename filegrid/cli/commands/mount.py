@@ -94,7 +94,7 @@ def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, ready_fd: 
             f"a library that mounting requires is missing ({error})",
             advice="install FileGrid with its 'mount' extra, and the system package fuse3",
         ) from error
-    from filegrid.mount.tree import Tree
+    from filegrid.mount.tree import MountTree
     from filegrid.net.systemd import Supervisor
 
     def on_mounted() -> None:
@@ -116,7 +116,7 @@ def _serve(place: Path, path: str, *, read_only: bool, for_all: bool, ready_fd: 
     mounted = threading.Event()
     with open_grid() as grid:
         supervisor = Supervisor(grid.client.access.runtime.clock)
-        tree = Tree(grid.client, path)
+        tree = MountTree(grid.client, path)
         grid.runner.run(tree.start)
         signal.signal(signal.SIGTERM, signal.SIG_DFL)  # libfuse handles it by unmounting
         try:
