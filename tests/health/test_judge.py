@@ -160,7 +160,7 @@ class Usefulness(JudgeCase):
         self.heads.change(A, disk_waits_seconds=STUCK - 0.1)
         self.assertFit(self.heads.turns(2))
         self.heads.change(A, disk_waits_seconds=STUCK)
-        self.assertUnfit(self.heads.turns(2), "a write to its log has not ended after 3.0 s")
+        self.assertUnfit(self.heads.turns(2), "a write to its log has been pending for 3.0 s")
 
     def test_all_disks(self) -> None:
         """Where the others' disks hang as well, as on one machine, nobody could do better."""
@@ -174,7 +174,7 @@ class Usefulness(JudgeCase):
         """A leader that takes what it cannot commit is unfit after a while."""
         self.heads.change(A, last_index=9)
         self.assertFit(self.heads.turns(14))
-        self.assertUnfit(self.heads.turns(3), "has not moved for 3.")
+        self.assertUnfit(self.heads.turns(3), "no progress for 3.")
 
     def test_busy(self) -> None:
         """A leader that is never done, and gets on, is fit."""
@@ -194,13 +194,13 @@ class Usefulness(JudgeCase):
         self.assertFit(self.heads.turns(5))
         self.heads.change(A, last_index=8)
         self.assertFit(self.heads.turns(2))
-        self.assertUnfit(self.heads.turns(1), "has not moved for 0.2 s, and 1 entries")
+        self.assertUnfit(self.heads.turns(1), "no progress for 0.2 s (pending entries: 1)")
 
     def test_serves_nothing(self) -> None:
         """A leader that holds no lease for long is unfit; one that still begins is not."""
         self.heads.change(A, serves=False)
         self.assertFit(self.heads.turns(14))
-        self.assertUnfit(self.heads.turns(3), "served nothing for 3.")
+        self.assertUnfit(self.heads.turns(3), "not been serving for 3.")
         self.heads.change(A, applied_index=8, last_index=99)
         self.heads.turns(1)
         self.assertFit(self.heads.turns(10))

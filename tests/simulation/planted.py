@@ -323,7 +323,7 @@ def _not_read_back(patch: Patch) -> None:
     async def read_back(pruning: Pruner, name: str, chunk: object) -> bool:
         return True
 
-    patch(Pruner, "_read_back", read_back)
+    patch(Pruner, "_verify", read_back)
 
 
 def _racks_forgotten(patch: Patch) -> None:

@@ -53,6 +53,6 @@ class Space(CommandCase):
         self.grid.advance(20)
         code, error = self.fails("put", self.local("big", content(20 * CHUNK)), "/big")
         self.assertEqual(code, 8)
-        self.assertIn("gives its room back after 60 s", error)
-        self.assertRegex(error, "the first that was removed in [34]. s")
+        self.assertIn("is reclaimed after 60 s", error)
+        self.assertRegex(error, "next in [34]. s")
         self.assertIn("after 60 s", " ".join(self.json("status")["because"]))

@@ -32,7 +32,7 @@ class Alone(GridCase):
         last_index = head.node._log.last_index
         self.grid.advance(20)
         (why,) = [one for one in self.status().warnings if "data is out of date" in one]
-        self.assertIn("3 chunk servers do not join, as chunk-1: it obeyed epoch 4", why)
+        self.assertRegex(why, "^3 chunk servers could not join: chunk-1: .* has seen epoch 4")
         self.assertIn("restore the grid", why)
         self.assertEqual(head.node._log.last_index, last_index)  # they do not join all the time
 

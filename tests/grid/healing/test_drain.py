@@ -185,7 +185,7 @@ class Draining(DrainCase):
         before = {one for number in range(3) for one in self.holders(f"/f{number}")}
         for name, one in zip(names, found, strict=True):
             if name in before:
-                self.assertIn("2 servers would stay", one["blockers"][0])
+                self.assertIn("2 servers would remain", one["blockers"][0])
         self.drain(*names)
         self.grid.advance(30)
         holding = {one for number in range(3) for one in self.holders(f"/f{number}")}
@@ -193,7 +193,7 @@ class Draining(DrainCase):
         for name in names:
             self.assertEqual(self.state(name), "draining" if name in holding else "drained")
         for work in self.leaders_status().work:
-            self.assertIn("2 servers would stay", work.waits_for)
+            self.assertIn("2 servers would remain", work.waits_for)
 
     def test_who_may(self) -> None:
         """Only an operator drains, and only what there is."""
@@ -237,7 +237,7 @@ class Draining(DrainCase):
         self.grid.advance(1)
         self.assertEqual(self.state("chunk-1"), "draining")
         (waiting,) = [one for one in self.leaders_status().work if one.kind == "drain"]
-        self.assertIn("with their replicas: chunk-3", waiting.waits_for)
+        self.assertIn("their replicas may be lost: chunk-3", waiting.waits_for)
 
     def test_dies_while_draining(self) -> None:
         """A server that dies half drained is repaired as any other; what it left is not lost."""

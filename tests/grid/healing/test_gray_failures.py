@@ -71,7 +71,9 @@ class Gray(GridCase):
             self.assertLess(self.grid.clock.seconds(), 60)
             self.assertEqual(self.read("/f"), content(8 * CHUNK))
             self.grid.advance(1)
-        self.assertIn("client-1 and head-1 report: connection refused", self.shown().reason)
+        self.assertIn(
+            "client-1 and head-1 reported failures: connection refused", self.shown().reason
+        )
 
     def test_not_read_from(self) -> None:
         """A server that clients cannot reach is suspect soon, with the reason, and gets no new

@@ -62,7 +62,7 @@ class Spreading(SpreadCase):
         status = self.status()
         self.assertEqual((status.condition, status.chunks.in_one_rack), ("yellow", FILES))
         self.assertEqual(status.chunks.healthy, FILES)
-        self.assertIn(f"{FILES} chunks have all their replicas in one rack", status.because[0])
+        self.assertIn(f"{FILES} chunks have had all replicas in one rack", status.because[0])
         self.assertEqual(self.found(), [ChunkProblem.IN_ONE_RACK] * FILES)
         self.assertEqual(self.verified("/"), [ChunkProblem.IN_ONE_RACK] * FILES)
         self.assertEqual(self.verified("/f1"), [ChunkProblem.IN_ONE_RACK])

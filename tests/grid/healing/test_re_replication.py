@@ -96,7 +96,7 @@ class Maintenance(HealingCase):
         self.grid.advance(40)
         self.assertEqual(self.all_copies(), before)
         warnings = " ".join(self.status().warnings)
-        self.assertIn("chunk-1 was stopped in good order", warnings)
+        self.assertIn("chunk-1 was stopped cleanly", warnings)
         self.grid.wait(self.grid.machine("chunk-1").start())
         self.grid.advance(60)
         self.assertEqual(self.all_copies(), before)
@@ -172,7 +172,7 @@ class TooFewServers(HealingCase):
         self.kill("chunk-1")
         self.grid.advance(9)
         (work,) = self.status().work
-        self.assertIn("chunk servers that take chunks: 2, and more", work.waits_for)
+        self.assertIn("only 2 chunk servers accept writes", work.waits_for)
 
 
 class MassVanishing(HealingCase):
@@ -234,7 +234,7 @@ class MassVanishing(HealingCase):
         self.grid.advance(30)
         self.put("/late", content(CHUNK, 99))
         self.grid.advance(3)
-        self.assertIn("new files get 2 replicas, not 3", " ".join(self.status().warnings))
+        self.assertIn("new files get 2 of 3 replicas", " ".join(self.status().warnings))
         self.assertEqual(len(self.holders("/late")), 2)
         self.grid.wait(self.grid.machine("chunk-3").start())
         self.grid.advance(3)

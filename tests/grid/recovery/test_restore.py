@@ -159,7 +159,9 @@ class Restoring(RestoreCase):
         self.run_(self.client.remove("/removed"))
         self.grid.advance(40)  # past the lease of every session
         self.assertEqual(self.all_stored(), known | young)
-        self.assertIn("2 chunks of before the restore", " ".join(self.status().warnings))
+        self.assertIn(
+            "2 unreferenced chunks from before the restore", " ".join(self.status().warnings)
+        )
         self.assertEqual(self.run_(self.operator.discard_unknown(dry_run=True)), 2)
         self.grid.advance(10)
         self.assertEqual(self.all_stored(), known | young)

@@ -318,7 +318,7 @@ class Grants(TicketsCase):
         self.assertEqual([*self.status().warnings], [])
         self.grant()
         (warning,) = self.status().warnings
-        self.assertIn("chunk-2 gives chunks to everybody", warning)
+        self.assertIn("chunk-2 does not enforce grants", warning)
 
     def test_first_release(self) -> None:
         """Its clients go on without grants; with them the head says what to install."""

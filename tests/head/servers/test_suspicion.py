@@ -31,7 +31,9 @@ class Judging(SynchronousTestCase):
         self.suspicion.report("a", "bob", "no answer within 5 s", 0.2)
         self.assertEqual(self.found(0.3), ["a"])
         self.assertEqual(self.found(0.4), [])
-        self.assertEqual(self.suspicion.reason("a"), "ann and bob report: no answer within 5 s")
+        self.assertEqual(
+            self.suspicion.reason("a"), "ann and bob reported failures: no answer within 5 s"
+        )
         self.assertEqual(self.suspicion.reason("b"), "")
 
     def test_one_reporter(self) -> None:
