@@ -97,8 +97,9 @@ class Commands(click.Group):
                 for name in names.split()
                 if (command := self.get_command(ctx, name))
             ]
-            with formatter.section(title):
-                formatter.write_dl(rows)
+            if rows:
+                with formatter.section(title):
+                    formatter.write_dl(rows)
 
     def invoke(self, ctx: click.Context) -> Any:
         try:

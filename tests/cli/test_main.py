@@ -122,7 +122,7 @@ class SharedOptionTests(RunTest):
         """What goes on by itself is not waited for any longer than was said."""
         grid = mock.Mock(status=lambda: {"heads": [], "upgrade": {"unable": []}})
         self.patch(heads, "open_grid", lambda: nullcontext(grid))
-        self.patch(heads, "LOOK_SECONDS", 0.01)
+        self.patch(heads, "POLL_SECONDS", 0.01)
         code, _, err = self.result("heads", "add", "head-4", "h:1", "--timeout", "0.02")
         self.assertEqual((code, "did not finish within 0.02 s" in err), (5, True))
 
@@ -165,7 +165,7 @@ class NodesTests(SynchronousTestCase):
         for arguments in (["down"], ["start", "chunk-1"], ["stop", "chunk-1"], ["kill", "chunk-1"]):
             code, said = self.invoke(*arguments)
             self.assertEqual(code, 3)
-            self.assertIn(f"{self.folder}: is not the home of a grid", said)
+            self.assertIn(f"{self.folder}: this folder is not the home of a grid", said)
 
     def test_nodes_that_do_not_run(self) -> None:
         """Stopping what does not run is done already; a node that is not there is an error."""
@@ -211,7 +211,7 @@ class TerminalTests(SynchronousTestCase):
     """What is printed where not every letter can be."""
 
     def printed(self, program: str) -> bytes:
-        main = "from filegrid.cli import main, output; import click; main.escape_foreign(); "
+        main = "from filegrid.cli.common import output; import click; output.escape_unencodable(); "
         return subprocess.run(
             [sys.executable, "-c", main + program],
             env={**os.environ, "PYTHONIOENCODING": "latin-1"},
@@ -236,7 +236,7 @@ class LazyTests(SynchronousTestCase):
         """The command line comes up without the reactor, which takes longer than all else."""
         program = "import sys, filegrid.cli.main as m; m.run(['up', '--help']); print(*sys.modules)"
         done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
-        self.assertIn("Start a whole grid", done.stdout)
+        self.assertIn("Start a local grid", done.stdout)
         for heavy in (
             "twisted.internet.reactor",
             "twisted.internet.posixbase",

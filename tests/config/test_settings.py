@@ -61,7 +61,7 @@ class LoadTests(FolderTest):
     def test_defaults(self) -> None:
         """A file with the required keys alone gives the documented defaults."""
         made = load(self.write(HEAD), "head")
-        self.assertEqual(made.grid, config.Grid())
+        self.assertEqual(made.grid, config.GridSettings())
         self.assertEqual(made.grid.chunk_bytes, 64 * 1024 * 1024)
         self.assertEqual(made.node.listen, Address("127.0.0.1", 7000))
         self.assertEqual(made.node.heads, (Address("127.0.0.1", 7000),))
@@ -137,9 +137,7 @@ class LoadTests(FolderTest):
     def test_wrong_types(self) -> None:
         """A text, a truth value, a fraction or not-a-number is no whole number."""
         for value in ('"3"', "true", "2.5", "nan", "[3]"):
-            self.assertIn(
-                "is not allowed; give a", self.refused(f"[grid]\nreplication = {value}\n")
-            )
+            self.assertIn("; expected a", self.refused(f"[grid]\nreplication = {value}\n"))
         self.assertIn("inf", self.refused("[election]\nlease_seconds = inf\n").lower())
 
     def test_chunk_bytes(self) -> None:
@@ -192,9 +190,9 @@ class LoadTests(FolderTest):
         self.assertEqual(load(path, "head").tls.certificate.name, "Jörg.pem")
         line = text[: text.index("ö")].count("\n") + 1
         for encoding, said in (
-            ("utf-16", "encoded in UTF-16; save it as UTF-8"),
-            ("utf-16-be", "encoded in UTF-16, or is not text; save it as UTF-8"),
-            ("utf-32", "encoded in UTF-32; save it as UTF-8"),
+            ("utf-16", "the file is encoded in UTF-16; save it as UTF-8"),
+            ("utf-16-be", "the file is encoded in UTF-16, or is not text; save it as UTF-8"),
+            ("utf-32", "the file is encoded in UTF-32; save it as UTF-8"),
             (
                 "cp1252",
                 f"line {line} is not valid UTF-8 (it may be in a code page such as Windows-1252)",
@@ -220,10 +218,10 @@ class LoadTests(FolderTest):
         """Addresses are HOST:PORT; a server on all addresses says which one others use."""
         text = HEAD.replace('listen = "127.0.0.1:7000"', 'listen = "here"')
         error = self.assertRaises(InvalidRequest, load, self.write(text), "head")
-        self.assertIn('node.listen: "here" is not allowed; give HOST:PORT', str(error))
+        self.assertIn('node.listen: invalid value "here"; expected HOST:PORT', str(error))
         everywhere = HEAD.replace('listen = "127', 'listen = "0.0.0.0:7000" #')
         error = self.assertRaises(InvalidRequest, load, self.write(everywhere), "head")
-        self.assertIn("node.advertise: is missing", str(error))
+        self.assertIn("node.advertise: this setting is required", str(error))
         said = load(self.write(everywhere), "head", {"node.advertise": "h1.example:7000"})
         self.assertEqual(said.address, Address("h1.example", 7000))
 
@@ -231,7 +229,9 @@ class LoadTests(FolderTest):
         """A required key that is not there is named."""
         path = self.write(HEAD.replace('name = "head-1"', ""))
         error = self.assertRaises(InvalidRequest, load, path, "head")
-        self.assertIn("node.name: is missing; give a name of up to 64", str(error))
+        self.assertIn(
+            "node.name: this setting is required; expected a name of up to 64", str(error)
+        )
 
     def test_not_toml(self) -> None:
         """A file that is not TOML, or has keys outside of sections, is refused in a line."""
@@ -293,7 +293,7 @@ class OptionsTests(FolderTest):
         self.assertEqual(
             str(error),
             'command line: grid.replication: invalid value "many";'
-            " give a whole number from 1 to 16",
+            " expected an integer from 1 to 16",
         )
         self.assertRaises(usage.UsageError, Head().parseOptions, ["--scrub-days", "3"])
 

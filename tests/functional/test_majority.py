@@ -76,7 +76,7 @@ class MajorityLost(RealGrid):
             self.assertIn("a majority of the heads must be running", said)
             self.assertEqual(said.count("127.0.0.1:"), 2)  # those that are down
         self.assertLess(time.monotonic() - begun, 30)
-        self.assertIn("no head leads", self.fails("status"))
+        self.assertIn("there is no leader", self.fails("status"))
 
         grid.start(leader)
         self.until_another_leads(second)

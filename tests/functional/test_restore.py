@@ -77,7 +77,7 @@ class LostHeads(RealGrid):
         self.filegrid("put", str(big), "/new")
         self.assertEqual(self.status()["grid_id"], made["grid_id"])
         said = self.filegrid("discard-unknown", "--grid", str(self.new / "operator.toml"))
-        self.assertEqual(said, "6 chunks are let go\n")
+        self.assertEqual(said, "6 chunks will be deleted\n")
         self.assertEqual(self.snapshot(), before)
 
     def test_rebuild(self) -> None:

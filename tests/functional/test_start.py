@@ -91,7 +91,9 @@ class TwistdTests(Twistd):
         code, said = self.twistd(fault="", flags=("--grid-replication", "0"))
         self.assertEqual(code, 1)
         self.assertEqual(said.count("\n"), 1, said)
-        self.assertTrue(said.startswith("filegrid-head: command line: grid.replication: 0"), said)
+        self.assertTrue(
+            said.startswith("filegrid-head: command line: grid.replication: invalid value 0"), said
+        )
 
     def test_start_fails(self) -> None:
         """A service that raises in startService is one line, in the log as well."""

@@ -62,7 +62,7 @@ class MeanwhileTests(SynchronousTestCase):
         """The disaster strikes while the transfer is on its way."""
         struck = threading.Event()
         seen: list[bool] = []
-        self.demo()._meanwhile(lambda: seen.append(struck.wait(5)), struck.set)
+        self.demo()._interrupt(lambda: seen.append(struck.wait(5)), struck.set)
         self.assertEqual(seen, [True])
 
     def test_transfer_fails(self) -> None:
@@ -71,7 +71,7 @@ class MeanwhileTests(SynchronousTestCase):
         def transfer() -> None:
             raise NoSpace("full")
 
-        self.assertRaises(NoSpace, self.demo()._meanwhile, transfer, lambda: None)
+        self.assertRaises(NoSpace, self.demo()._interrupt, transfer, lambda: None)
 
 
 class ReportTests(SynchronousTestCase):
@@ -86,7 +86,7 @@ class ReportTests(SynchronousTestCase):
         self.assertEqual(self.demo._leader(client, other_than="head-1"), "head-2")
 
     def test_no_leader(self) -> None:
-        self.patch(demo, "_PATIENCE_SECONDS", 0)
+        self.patch(demo, "_TIMEOUT_SECONDS", 0)
         client = Mock(status=lambda: {"leader": None})
         self.assertRaises(DeadlineExceeded, self.demo._leader, client)
 

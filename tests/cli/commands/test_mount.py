@@ -30,7 +30,7 @@ class Ends(SynchronousTestCase):
         self.patch(binding, "read_further_ahead", lambda place: mounted.set())
         self.patch(mount, "open_grid", MagicMock())
         self.patch(signal, "signal", MagicMock())
-        mount._serve(Path("/mnt"), "/", read_only=False, for_all=False, told=None)
+        mount._serve(Path("/mnt"), "/", read_only=False, for_all=False, ready_fd=None)
 
     def test_by_signal(self) -> None:
         """Whoever ends the process has what he wants."""

@@ -44,7 +44,7 @@ class Simulate(SynchronousTestCase):
         few = ("--faults", "kill-chunk", "--only", "")  # it fails without any
         done = self.simulate(*arguments)
         self.assertEqual(done.exit_code, 1, done.output)
-        self.assertIn("broken: ", done.output)
+        self.assertIn("invariant violated: ", done.output)
         again = done.output.splitlines()[-1].removeprefix("repeat it with: ")
         self.assertEqual(shlex.split(again), ["filegrid", "simulate", *arguments[:4], *few])
         document = json.loads(self.simulate(*arguments, "--no-shrink", "--json").output)
