@@ -2,5 +2,4 @@
 
 Entry points in pyproject.toml register :class:`.filesystem.GridFileSystem` with fsspec and
 :class:`.path.GridPath` with universal-pathlib, so programs need not import this package.
-@@
 """

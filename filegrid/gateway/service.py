@@ -141,7 +141,7 @@ class Gateway:
             identity,
             self._gone,
             tracer=runtime.tracer,
-            told=told,
+            describe=describe_request,
         )
         self._connections[connection] = None
         return connection
@@ -150,7 +150,7 @@ class Gateway:
         self._connections.pop(connection, None)
 
 
-def told(request: Request) -> str:
+def describe_request(request: Request) -> str:
     """Describe a request for the log, omitting the secrets in share links and presigned URLs."""
     is_file = is_signed(request) or request.path.startswith(b"/files/")
     path = request.path if is_file else b"/" + request.path[1:].partition(b"/")[0]

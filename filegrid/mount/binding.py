@@ -151,21 +151,21 @@ class Operations:
 
     def getattr(self, path: str | None, info: Any = None) -> dict[str, int]:
         self.kernel.asks(path or "")
-        return self._attributes(self._run(path, lambda: self._tree.look(path or "")), path or "")
+        return self._attributes(self._run(path, lambda: self._tree.stat(path or "")), path or "")
 
     def readlink(self, path: str) -> str:
-        return self._run(path, lambda: self._tree.look(path)).target
+        return self._run(path, lambda: self._tree.stat(path)).target
 
     def statfs(self, path: str) -> dict[str, int]:
-        room = self._run(path, self._tree.room)
-        files = _UNLIMITED_FILES if room.files is None else room.files
-        free_files = _UNLIMITED_FILES if room.free_files is None else room.free_files
+        capacity = self._run(path, self._tree.capacity)
+        files = _UNLIMITED_FILES if capacity.files is None else capacity.files
+        free_files = _UNLIMITED_FILES if capacity.free_files is None else capacity.free_files
         return {
             "f_bsize": READ_BYTES,
             "f_frsize": 4096,
-            "f_blocks": room.bytes // 4096,
-            "f_bfree": room.free_bytes // 4096,
-            "f_bavail": room.free_bytes // 4096,
+            "f_blocks": capacity.bytes // 4096,
+            "f_bfree": capacity.free_bytes // 4096,
+            "f_bavail": capacity.free_bytes // 4096,
             "f_files": files,
             "f_ffree": free_files,
             "f_favail": free_files,
@@ -189,7 +189,7 @@ class Operations:
         listing, folder = self._listings[number], path.rstrip("/")
         number = first
         while self._run(path, partial(listing.load, number)):
-            for one in listing.at_hand(number):
+            for one in listing.cached(number):
                 yield one.name, self._attributes(one, f"{folder}/{one.name}")
                 number += 1
 
@@ -305,7 +305,7 @@ class Operations:
     def chmod(self, path: str, mode: int) -> int:
         if stat.S_IMODE(mode) & ~0o777:
             raise _os_error(errno.EPERM, path)
-        self._run(path, lambda: self._tree.say(path, mode=stat.S_IMODE(mode)))
+        self._run(path, lambda: self._tree.set_attributes(path, mode=stat.S_IMODE(mode)))
         return 0
 
     def chown(self, path: str, uid: int, gid: int) -> int:
@@ -315,7 +315,7 @@ class Operations:
         return 0
 
     def utimens(self, path: str, modified_ns: int) -> int:
-        self._run(path, lambda: self._tree.say(path, modified_ns=modified_ns))
+        self._run(path, lambda: self._tree.set_attributes(path, modified_ns=modified_ns))
         return 0
 
     # Helpers

@@ -72,7 +72,7 @@ class MountTree:
 
     # Lookups
 
-    async def look(self, path: str) -> Stat:
+    async def stat(self, path: str) -> Stat:
         """Return the stat of a path. A folder's times include the last observed change of its
         names.
         """
@@ -92,7 +92,7 @@ class MountTree:
         new_files = partial(self._new_files, place)
         return Listing(partial(self._page, place), new_files, self._refreshed)
 
-    async def room(self) -> Capacity:
+    async def capacity(self) -> Capacity:
         now = self._client.runtime.clock.seconds()
         if self._capacity is None or now - self._capacity[0] > CAPACITY_CACHE_SECONDS:
             self._capacity = now, await self._client.capacity(self._top or "/")
@@ -114,7 +114,7 @@ class MountTree:
             except NoSuchPath:
                 self._attributes.drop(place)  # the kernel looks the name up again
                 raise
-            opened = OpenFile(self._client, place, content, self.room, self._ahead, self._noted)
+            opened = OpenFile(self._client, place, content, self.capacity, self._ahead, self._noted)
             file = self._files.setdefault(place, opened)  # a concurrent open may have won
         file.users += 1
         known = self._attributes.cached(place)
@@ -147,7 +147,7 @@ class MountTree:
                 self._client,
                 place,
                 None,
-                self.room,
+                self.capacity,
                 self._ahead,
                 self._noted,
                 mode=mode & 0o777,
@@ -266,22 +266,22 @@ class MountTree:
         self._files[goal] = file
         self._attributes.drop(place)
 
-    async def say(
+    async def set_attributes(
         self, path: str, *, mode: int | None = None, modified_ns: int | None = None
     ) -> None:
         """Set the mode or the modification time of a file or folder."""
         place = self._grid_path(path)
         await self._removals.settled(place)
-        said = Attributes(mode=mode, modified_ns=modified_ns, changed_ns=self._now_ns())
+        wanted = Attributes(mode=mode, modified_ns=modified_ns, changed_ns=self._now_ns())
         file = self._files.get(place)
-        if file is not None and (file.is_removed or await file.add_attributes(said)):
+        if file is not None and (file.is_removed or await file.add_attributes(wanted)):
             return
         known = self._attributes.cached(place)
         set_attributes = partial(
             self._client.set_attributes,
             mode=mode,
             modified_ns=modified_ns,
-            changed_ns=said.changed_ns,
+            changed_ns=wanted.changed_ns,
         )
         try:
             stat = await set_attributes(known._replace(path=place) if known else place)

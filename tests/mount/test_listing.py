@@ -33,7 +33,7 @@ class Listings(SynchronousTestCase):
     def names(self, number: int) -> list[str]:
         found = []
         while self.successResultOf(Deferred.fromCoroutine(self.listing.load(number))):
-            for one in self.listing.at_hand(number):
+            for one in self.listing.cached(number):
                 found.append(one.name)
                 number += 1
         return found

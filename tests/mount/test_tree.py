@@ -32,14 +32,14 @@ class TreeCase(GridCase):
         async def listed() -> list[str]:
             listing, found = self.tree.listing(path), list[str]()
             while await listing.load(len(found)):
-                found += [one.name for one in listing.at_hand(len(found))]
+                found += [one.name for one in listing.cached(len(found))]
             return found
 
         return self.run_(listed())
 
     def size(self, path: str) -> int | None:
         try:
-            return self.run_(self.tree.look(path)).size
+            return self.run_(self.tree.stat(path)).size
         except FileNotFoundError:
             return None
 
@@ -54,7 +54,7 @@ class Looking(TreeCase):
         self.run_(self.client.mkdir("/a/b/c"))
         self.assertEqual(self.names("/"), ["c", "f"])
         self.assertEqual(self.size("/f"), 3)
-        self.assertTrue(self.run_(self.tree.look("/")).is_folder)
+        self.assertTrue(self.run_(self.tree.stat("/")).is_folder)
         self.assertIsNone(self.size("/beside"))
         with self.assertRaises(NotAFolder):
             self.run_(MountTree(self.client, "/a/b/f").start())
@@ -69,7 +69,7 @@ class Looking(TreeCase):
         unasked = self.patch(self.client.access.lookups, "find", self.fail)
         self.assertEqual((self.size("/f"), self.size("/d/g")), (3, None))
         unasked.restore()
-        before = self.run_(self.tree.look("/")).modified_ns or 0
+        before = self.run_(self.tree.stat("/")).modified_ns or 0
         self.run_(self.other.write_bytes("/a/b/f", b"12345", overwrite=True))
         self.run_(self.other.mkdir("/a/e"))
         self.run_(self.other.write_bytes("/a/e/g", b"1"))
@@ -77,7 +77,7 @@ class Looking(TreeCase):
         self.grid.advance(1)
         self.assertEqual((self.size("/f"), self.size("/d/g")), (5, 1))
         # Programs that look at the time of a folder see that it holds another name.
-        self.assertGreater(self.run_(self.tree.look("/")).modified_ns or 0, before)
+        self.assertGreater(self.run_(self.tree.stat("/")).modified_ns or 0, before)
 
     def test_new_folder(self) -> None:
         """Nobody asks what is in a folder that was just made here, until others put something
@@ -90,7 +90,7 @@ class Looking(TreeCase):
             file = self.run_(self.tree.create(f"/new/{name}", 0o644, truncate=True))
             self.run_(file.write(b"123", 0))
             self.run_(self.tree.release(file))
-            self.run_(self.tree.say(f"/new/{name}", modified_ns=1))
+            self.run_(self.tree.set_attributes(f"/new/{name}", modified_ns=1))
             self.grid.advance(1)
         self.assertEqual((self.size("/new/g"), self.size("/new/h")), (3, None))
         unasked.restore()
@@ -106,17 +106,17 @@ class Looking(TreeCase):
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
         self.patch(attribute_cache, "MAX_CACHED_PATHS", 3)
-        self.tree._known._stats.capacity = 3
+        self.tree._attributes._stats.capacity = 3
         for number in range(9):
             self.run_(self.other.write_bytes(f"/a/b/new/{number}", b"1"))
         self.grid.advance(1)
-        self.assertLessEqual(len(self.tree._known._unsure), 3)
+        self.assertLessEqual(len(self.tree._attributes._unsure), 3)
         self.assertEqual([self.size(f"/new/{number}") for number in (0, 8, 9)], [1, 1, None])
 
     def test_attributes(self) -> None:
         """What stat(2) says is the same at every look."""
         self.put("/a/b/f", b"123")
-        stat = self.run_(self.tree.look("/f"))
+        stat = self.run_(self.tree.stat("/f"))
         found = attributes(stat, "/f", 1000, 100)
         self.assertEqual(found, attributes(stat, "/f", 1000, 100))
         self.assertEqual((found["st_mode"], found["st_size"], found["st_uid"]), (0o100644, 3, 1000))
@@ -128,7 +128,7 @@ class Looking(TreeCase):
         self.run_(self.tree.make_folder("/new", 0o755))  # in which nothing is looked for
         for name, expected in (("x" * 256, errno.ENAMETOOLONG), ("\udcff", errno.EILSEQ)):
             for path in (f"/{name}", f"/new/{name}"):
-                error = self.failureResultOf(self.begin(self.tree.look(path))).value
+                error = self.failureResultOf(self.begin(self.tree.stat(path))).value
                 self.assertEqual(errno_of(error, path), expected)
 
 

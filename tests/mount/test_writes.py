@@ -58,14 +58,14 @@ class NewFiles(Changing):
         file = self.create("/f", b"123")
         self.assertEqual((self.size("/f"), self.names("/")), (3, ["f"]))
         self.assertIsNone(self.others("/f"))
-        before = self.run_(self.tree.look("/f"))
-        self.run_(self.tree.say("/f", modified_ns=5_000_000_001))
+        before = self.run_(self.tree.stat("/f"))
+        self.run_(self.tree.set_attributes("/f", modified_ns=5_000_000_001))
         self.run_(file.publish())
         found = self.others("/f")
         assert found is not None
         self.assertEqual((found.size, found.mode, found.modified_ns), (3, 0o640, 5_000_000_001))
         self.assertEqual(
-            self.run_(self.tree.look("/f"))._replace(modified_ns=None).mode, before.mode
+            self.run_(self.tree.stat("/f"))._replace(modified_ns=None).mode, before.mode
         )
         self.run_(file.write(b"45", 3))
         self.assertEqual(self.read("/f"), b"123")
@@ -101,7 +101,7 @@ class NewFiles(Changing):
     def test_emptied_again(self) -> None:
         """An empty file that is emptied gets a new time, on which `make` relies."""
         self.put("/stamp", b"")
-        self.run_(self.tree.say("/stamp", modified_ns=1))
+        self.run_(self.tree.set_attributes("/stamp", modified_ns=1))
         self.close(self.open("/stamp"))
         self.assertEqual(self.run_(self.other.stat("/stamp")).modified_ns, 1)
         self.close(self.open("/stamp", truncate=True))
@@ -169,7 +169,7 @@ class NewFiles(Changing):
         """What has come with an old time is new all the same, for programs that make backups; and
         closing a file changes no time, as git remembers those that it had before."""
         file = self.create("/f", b"123")
-        self.run_(self.tree.say("/f", modified_ns=5))
+        self.run_(self.tree.set_attributes("/f", modified_ns=5))
         before = self.times("/f")
         self.assertEqual(before[0], 5)
         self.grid.advance(1)
@@ -177,7 +177,7 @@ class NewFiles(Changing):
         self.assertEqual(self.times("/f"), before)
         for change in ({"mode": 0o600}, {"modified_ns": 6}):
             self.grid.advance(1)
-            self.run_(self.tree.say("/f", **change))
+            self.run_(self.tree.set_attributes("/f", **change))
             self.assertGreater(self.times("/f")[1], before[1])
             before = self.times("/f")
         self.grid.advance(1)
@@ -188,7 +188,7 @@ class NewFiles(Changing):
 
     def times(self, path: str) -> tuple[int, int]:
         """When it was modified, and changed at all."""
-        found = attributes(self.run_(self.tree.look(path)), path, 0, 0)
+        found = attributes(self.run_(self.tree.stat(path)), path, 0, 0)
         return found["st_mtime"], found["st_ctime"]
 
     def test_empty_one(self) -> None:
@@ -317,7 +317,7 @@ class Middle(Changing):
         self.run_(file.publish())
         self.assertEqual(self.read("/f"), b"anew")
         self.run_(file.write(b"x", 4))
-        self.run_(self.tree.say("/f", mode=0o600))
+        self.run_(self.tree.set_attributes("/f", mode=0o600))
         self.run_(file.publish())
         self.assertEqual(self.read("/f"), b"anewx")
         self.run_(file.write(b"y", 5))
@@ -424,7 +424,7 @@ class Names(Changing):
         hidden = f"/{HIDDEN}1"
         self.run_(self.tree.rename("/f", hidden))
         self.assertIsNotNone(self.others("/f"))
-        looking = self.begin(self.tree.look("/f"))
+        looking = self.begin(self.tree.stat("/f"))
         self.run_(self.tree.rename("/g", "/f"))
         self.assertEqual(self.grid.wait(looking).version, self.run_(self.other.stat("/f")).version)
         self.assertEqual((self.read("/f"), self.run_(file.read(0, 9))), (b"new", b"old"))
@@ -456,7 +456,7 @@ class Names(Changing):
         self.assertEqual(self.read("/b/f"), b"12")
         self.assertEqual((self.names("/"), self.names("/b")), (["b"], ["f"]))
         self.run_(self.tree.make_link("/b/link", "f"))
-        self.assertEqual(self.run_(self.tree.look("/b/link")).target, "f")
+        self.assertEqual(self.run_(self.tree.stat("/b/link")).target, "f")
 
     def test_log_that_grows(self) -> None:
         """Who follows a file sees what somebody else appends to it."""
@@ -510,7 +510,7 @@ class Names(Changing):
 
         def size() -> int:
             self.assertTrue(self.run_(listing.load(1)))
-            return next(listing.at_hand(1)).size
+            return next(listing.cached(1)).size
 
         self.put("/e", b"")
         self.run_(listing.load(0))

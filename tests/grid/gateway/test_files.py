@@ -517,9 +517,9 @@ class Served(GridCase):
 
         self.assertIn(("x-amz-request-id", "00000000000000ab"), self.run_(asked()).headers)
         self.assertIn(b"\r\nX-Request-Id: ", self.ask("GET /files/"))
-        self.assertEqual(service.told(link), "GET /b/c")
+        self.assertEqual(service.describe_request(link), "GET /b/c")
         share = Request(method="GET", target=b"/share/secret/file?token=secret")
-        self.assertEqual(service.told(share), "GET /share")
+        self.assertEqual(service.describe_request(share), "GET /share")
 
     def test_crowd(self) -> None:
         """Idle connections make room for others; those at work do not."""
