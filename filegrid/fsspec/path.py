@@ -1,11 +1,13 @@
-"""The paths of a grid for universal-pathlib, which are those of any file system of fsspec."""
+"""The universal-pathlib class for ``filegrid://`` paths. It adds nothing to the generic
+behaviour.
+"""
 
 from __future__ import annotations
 
 from upath import UPath
 
 
-class GridPath(UPath):  # type: ignore[misc]  # not everybody who checks types has it
-    """``UPath("filegrid:///path")``."""
+class GridPath(UPath):  # type: ignore[misc]  # an optional dependency
+    """A path in a grid, as returned by ``UPath("filegrid:///path")``."""
 
     __slots__ = ()

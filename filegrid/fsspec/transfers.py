@@ -1,4 +1,4 @@
-"""Files on their way, as coroutines on the client's reactor; also many at the same time."""
+"""Upload, download and copy files, as coroutines for the client's reactor."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ async def upload(
     callback: Any = DEFAULT_CALLBACK,
     **choices: Any,
 ) -> None:
-    """A file of this machine; of a folder, only itself.
+    """Upload a local file. For a folder, create the folder without its contents.
 
-    :param choices: as of :meth:`GridClient.put`.
+    :param choices: the options of :meth:`GridClient.put`.
     """
     local = Path(source)
     info = await client.runtime.threads.run(local.stat)
@@ -40,7 +40,7 @@ async def upload(
 async def download(
     client: GridClient, path: str, target: Any, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
-    """To a file of this machine; of a folder, only itself."""
+    """Download a file. For a folder, create the local folder without its contents."""
     stat, local = await stat_following_links(client, path), Path(target)
     folder = local if stat.is_folder else local.parent
     await client.runtime.threads.run(make_folders, folder)
@@ -52,7 +52,7 @@ async def download(
 async def duplicate(
     client: GridClient, source: str, target: str, callback: Any = DEFAULT_CALLBACK, **choices: Any
 ) -> None:
-    """Within the grid, which moves no byte; of a folder, only itself."""
+    """Copy a file within the grid without moving data. For a folder, create only the folder."""
     if (await stat_following_links(client, source)).is_folder:
         await client.mkdir(target, parents=True)
     else:
