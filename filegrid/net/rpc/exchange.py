@@ -17,7 +17,7 @@ from filegrid.protocol.wire import frame_pb2 as wire
 from filegrid.trace import Trace
 
 SLOW_SECONDS = 0.01
-"""Of calls that took less nobody tells where the time went, unless he is asked to."""
+"""A faster call's timing breakdown is recorded only if the trace asks for all timings."""
 
 Answer = TypeVar("Answer", bound=Message)
 
@@ -51,39 +51,39 @@ class Channel(Protocol):
 
 
 class Sink(Protocol):
-    """Takes the bytes of one transfer as they come."""
+    """The receiver of one transfer's incoming data."""
 
     def data_received(self, data: DataReceived) -> None: ...
 
     @property
     def held(self) -> bool:
-        """Whether nothing can come, as we hold the sender ourselves."""
+        """Whether this end has paused the sender, so that no data can arrive."""
 
     def data_lost(self, error: GridError) -> None:
-        """The transfer ends before its last frame."""
+        """Handle the failure of the transfer before its last frame."""
 
 
-class Way(NamedTuple):
-    """How far all is that was written to a link, in bytes from its beginning on."""
+class LinkProgress(NamedTuple):
+    """A link's progress counters, from the start of the connection."""
 
     written: int
     taken: int
-    """By the peer."""
+    """The bytes that the peer has acknowledged."""
     received: int
-    """From the peer, also where it is not whole yet."""
+    """The bytes received from the peer, including incomplete records."""
     answers: int
-    """That have come."""
+    """The number of responses received."""
 
 
 class Exchange:
-    """One call of ours that is under way.
+    """One outgoing call in flight.
 
-    :param trace: of the request for which it is; where that has not ended by then, it learns how
-        long the call took.
-    :ivar answer: fires with the peer's answer or the error, at the latest after the timeout; on a
-        transfer the timeout is of silence: every piece that moves puts it off.
-    :ivar deadline_at: when the link ends it.
-    :ivar way: as it was when the link looked last; None where something has moved here since.
+    :param trace: the originating request's trace, which records the call's duration if it is still
+        open.
+    :ivar answer: fires with the peer's response or an error, at the latest on timeout. For a
+        transfer, the timeout restarts with every piece of data.
+    :ivar deadline_at: when the call times out.
+    :ivar way: the link's progress at the last check, or None if this call has progressed since.
     """
 
     __slots__ = ("_began_at", "_link", "_request", "_trace",
@@ -104,7 +104,7 @@ class Exchange:
         self.timeout_seconds = timeout_seconds
         self._began_at = link.clock.seconds()
         self.deadline_at = self._began_at + timeout_seconds
-        self.way: Way | None = None
+        self.way: LinkProgress | None = None
         self.call_id = call_id
         self.sink = sink
         self.answer: Deferred[Message] = Deferred(self._cancelled)
@@ -117,7 +117,7 @@ class Exchange:
         last: bool = False,
         digest: bytes = b"",
     ) -> None:
-        """Send a piece of the transfer, then wait until the transport takes more."""
+        """Send one data frame, then wait until the transport can take more."""
         self.write(body, section=section, last=last, digest=digest)
         await self._link.drained()
         self.touch()
@@ -130,7 +130,7 @@ class Exchange:
         last: bool = False,
         digest: bytes = b"",
     ) -> None:
-        """Send a piece without waiting; the caller minds the transport's flow."""
+        """Send one data frame without waiting. The caller must handle backpressure."""
         self._link.send_data(self.call_id, body, section=section, last=last, digest=digest)
         self.touch()
 
@@ -139,7 +139,10 @@ class Exchange:
         self.deadline_at = self._link.clock.seconds() + self.timeout_seconds
 
     def finish(self, outcome: Message | GridError, reply: wire.Reply | None = None) -> None:
-        """:param reply: in which it came, if one did."""
+        """Complete the call with a response or an error.
+
+        :param reply: the reply envelope, if one arrived.
+        """
         if self.answer.called:
             return
         if self._trace is not None and not self._trace.over:
@@ -161,16 +164,17 @@ class Exchange:
 
     def _cancelled(self, answer: Deferred[Message]) -> None:
         self._link.forget(self)
-        self.finish(Cancelled("the caller took the request back", str(self._link.peer)))
+        self.finish(Cancelled("the caller cancelled the request", str(self._link.peer)))
 
 
 def expect(kind: type[Answer], message: Message, peer: object) -> Answer:
-    """The answer as the type that the request calls for.
+    """Return a response after checking that it has the expected type.
 
-    :raises MalformedFrame: where the peer answered something else.
+    :raises MalformedFrame: if the peer sent a different type.
     """
     if not isinstance(message, kind):
         raise MalformedFrame(
-            f"answered {type(message).__name__} where {kind.__name__} was due", str(peer)
+            f"the peer responded with {type(message).__name__} instead of {kind.__name__}",
+            str(peer),
         )
     return message

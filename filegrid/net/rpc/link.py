@@ -21,7 +21,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import Busy, DeadlineExceeded, GridError, Unavailable
 from filegrid.model import CLIENTS, Identity
-from filegrid.net.rpc.exchange import Answer, Exchange, Sink, Way, expect
+from filegrid.net.rpc.exchange import Answer, Exchange, LinkProgress, Sink, expect
 from filegrid.net.rpc.flow_control import SendGate
 from filegrid.net.rpc.keepalive import CALL_KEEPALIVE_SECONDS, KEEPALIVE_SECONDS, Keepalive
 from filegrid.net.rpc.outbox import Outbox
@@ -433,11 +433,11 @@ class Link(TwistedProtocol):
     def _is_held(self) -> bool:
         return self._dispatcher.held or any(sink.held for sink in self._exchanges.sinks())
 
-    def _way(self) -> Way:
+    def _way(self) -> LinkProgress:
         untaken_bytes = self.transport.untaken_bytes if self.transport is not None else 0
         received_bytes = self.transport.received_bytes if self.transport is not None else 0
         taken_bytes = self._sent_bytes - untaken_bytes
-        return Way(self._sent_bytes, taken_bytes, received_bytes, self._answers)
+        return LinkProgress(self._sent_bytes, taken_bytes, received_bytes, self._answers)
 
     def _give_up_silent(self, seconds: float) -> None:
         self.abort(Unavailable(f"the peer has been silent for {seconds:g} s", str(self.peer)))

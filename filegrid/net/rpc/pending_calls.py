@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from filegrid.errors import DeadlineExceeded, GridError
 from filegrid.model import Identity
-from filegrid.net.rpc.exchange import Exchange, Sink, Way
+from filegrid.net.rpc.exchange import Exchange, LinkProgress, Sink
 
 MOVING_SECONDS = 0.5
 """A working network path makes some progress within this time."""
@@ -32,7 +32,7 @@ class PendingCalls:
         clock: IReactorTime,
         peer: Identity,
         take_back: Callable[[Exchange], None],
-        way: Callable[[], Way] | None = None,
+        way: Callable[[], LinkProgress] | None = None,
     ) -> None:
         self._way = way
         self._clock = clock
@@ -102,7 +102,7 @@ class PendingCalls:
         if first_at < self._timer_at:
             self._watch(first_at)
 
-    def _extend(self, exchange: Exchange, way: Way) -> bool:
+    def _extend(self, exchange: Exchange, way: LinkProgress) -> bool:
         """Extend a call's deadline if the link is making progress, and return whether it did.
 
         Progress means that the peer has received more of the data already sent, or that data is
