@@ -449,6 +449,19 @@ class Leading(HeadLogTestCase):
         time = self.successResultOf(Deferred.fromCoroutine(self.log.last_log_time_ms()))
         self.assertEqual(time, 700)
 
+    def test_backlog_is_replayed_in_full_batches(self) -> None:
+        """Small batches would keep a new leader with a slow disk from serving for seconds."""
+        backlog = 3 * MAX_APPLIED
+        self.accept(message(0, 0, entries(1, backlog)))
+        self.restart()
+        self.threads.stepped = True
+        self.log.commit_to(backlog)
+        progress = set()
+        while lane := next(filter(self.threads.waiting, ("journal", "state")), None):
+            self.threads.step(lane)
+            progress.add(self.log.applied_index)
+        self.assertEqual(progress - {0}, {MAX_APPLIED, 2 * MAX_APPLIED, backlog})
+
 
 class Configurations(HeadLogTestCase):
     def test_newest(self) -> None:
