@@ -3,6 +3,8 @@
     git archive e4272ef | tar x -C /tmp/old
     PYTHONPATH=/tmp/old python tests/released/make.py tests/released/0.1.0.tar.xz --base-port 47000
 
+`0.2.0.tar.xz` was made in the same way from commit 8739138.
+
 Later releases open what is in there (`tests/grid/recovery/test_released.py`). Only the nodes' data
 folders are packed: certificates and keys stay in the home, which is removed.
 """
@@ -26,6 +28,9 @@ FILES = {
     "/notes/renamed": b"moved here",
     "/large": b"0123456789abcdef" * 200_000,  # a chunk with a file of its own, and a small one
 }
+
+APPENDED = (b"first " * 20_000, b"second " * 20_000)
+"""The two writes that make up `/log`, whose chunk therefore has extents."""
 
 
 def main(target: str, *flags: str) -> None:
@@ -64,6 +69,18 @@ def fill(home: Path) -> None:
         grid.rename("/notes/first", "/notes/renamed")
         grid.write_bytes("/in-the-trash", b"restore me")
         grid.remove("/in-the-trash")
+        if filegrid.__version__ != "0.1.0":
+            add_later_features(grid)
+
+
+def add_later_features(grid: filegrid.Grid) -> None:
+    """Store extents, attributes, a shared chunk, a grant, a share link and inline data."""
+    for data in APPENDED:
+        grid.append("/log", data)
+    grid.copy("/large", "/copy")
+    grid.grant("bob", "read", "/notes")
+    grid.share("/notes")
+    grid.write_bytes("/inline", b"inline", content_type="text/plain", metadata={"by": "ann"})
 
 
 if __name__ == "__main__":

@@ -14,12 +14,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.client.grid import GridClient
 from filegrid.formats import STATE, STATE_OF_FIRST_LEVEL
 from filegrid.head.recovery.lineage import open_image
-from filegrid.levels import RELEASES, Level
+from filegrid.levels import Level
 from filegrid.model import Role
 from filegrid.simulation.grid import SimulatedGrid
 from filegrid.simulation.machine.disk import SimulatedDisk
 from filegrid.storage.disk import RealDisk
-from tests.released.make import FILES
+from tests.released.make import APPENDED, FILES
 
 RELEASED = Path(__file__).parents[2] / "released"
 
@@ -69,11 +69,24 @@ class Released(SynchronousTestCase):
             return int(version)
 
     def test_first_release(self) -> None:
-        """All is there, is changed, and is there when it is opened again; the state has the version
-        of this release then."""
-        folder = self.unpacked(RELEASES[Level.FIRST])
+        self.check_upgrade(self.unpacked("0.1.0"), STATE_OF_FIRST_LEVEL)
+
+    def test_second_release(self) -> None:
+        folder = self.unpacked("0.2.0")
+        self.check_upgrade(folder, STATE_OF_FIRST_LEVEL + Level.INLINE - Level.FIRST)
+        self.start(folder)
+        self.check({"/log": b"".join(APPENDED), "/copy": FILES["/large"], "/inline": b"inline"})
+        stat = self.grid.run(self.client.stat("/inline"))
+        self.assertEqual((stat.content_type, stat.metadata), ("text/plain", {"by": "ann"}))
+        (grant,) = self.grid.run(self.client.grants("/notes"))
+        (share,) = self.grid.run(self.client.shares())
+        self.assertEqual((grant.who, share.path), ("bob", "/notes"))
+        self.stop()
+
+    def check_upgrade(self, folder: Path, old_version: int) -> None:
+        """The files can be read and changed, they survive a restart, and the state is migrated."""
         states = [folder / f"head-{number}" / "namespace.sqlite" for number in (1, 2, 3)]
-        self.assertEqual({self.version(state) for state in states}, {STATE_OF_FIRST_LEVEL})
+        self.assertEqual({self.version(state) for state in states}, {old_version})
         self.start(folder)
         self.check(FILES)
         self.assertEqual(self.grid.run(self.client.stat("/notes/small")).replication, 2)
@@ -94,8 +107,13 @@ class Released(SynchronousTestCase):
         self.assertEqual({self.version(state) for state in states}, {STATE.newest})
 
     def test_backup_of_first_release(self) -> None:
-        """A backup of then can be restored."""
-        path = self.unpacked(RELEASES[Level.FIRST]) / "backup"
+        self.check_backup(self.unpacked("0.1.0") / "backup")
+
+    def test_backup_of_second_release(self) -> None:
+        self.check_backup(self.unpacked("0.2.0") / "backup")
+
+    def check_backup(self, path: Path) -> None:
+        """The backup opens and lists the files."""
         disk = RealDisk()
         with closing(disk.open(str(path))) as file:
             database = open_image(
