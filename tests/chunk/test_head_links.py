@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from filegrid.chunk.head_links import FOLLOWER_SECONDS, MAX_CHANGES, _Telling
+from filegrid.chunk.head_links import FOLLOWER_SECONDS, MAX_CHANGES, _ChangeReporter
 from filegrid.protocol.wire import chunk_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import ChunkRef
 from filegrid.simulation.machine.disk import SimulatedDisk
@@ -46,8 +46,8 @@ class Telling(unittest.SynchronousTestCase):
         runtime = runtime_of(
             self.clock, SimulatedDisk(random.Random(1)), SimulatedThreads(self.clock)
         )
-        self.telling = _Telling(runtime, self.head, 1)  # type: ignore[arg-type]
-        self.telling.forget = lambda: None
+        self.telling = _ChangeReporter(runtime, self.head, 1)  # type: ignore[arg-type]
+        self.telling.unsubscribe = lambda: None
         self.telling.start()
 
     def counts(self) -> list[int]:

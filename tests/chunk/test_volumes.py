@@ -82,7 +82,7 @@ class ComingBack(SynchronousTestCase):
             return [CHUNK]
 
         self.old.attach = attach  # type: ignore[method-assign]
-        self.successResultOf(Deferred.fromCoroutine(disks._find_again(self.old, runtime.threads)))
+        self.successResultOf(Deferred.fromCoroutine(disks._reattach(self.old, runtime.threads)))
 
     def test_while_it_is_written(self) -> None:
         """Until the other one is complete, what came back is the chunk, and stays."""

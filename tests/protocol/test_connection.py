@@ -88,7 +88,7 @@ class Hellos(SynchronousTestCase):
         hello.protocol_version = 9
         error = self.refused(hello)
         self.assertIsInstance(error, UnsupportedVersion)
-        self.assertIn("version 9", str(error))
+        self.assertIn("versions 9 to 9", str(error))
 
     def test_other_releases(self) -> None:
         """Two nodes speak the newest version that both know; with none, the older one is named."""
@@ -225,7 +225,7 @@ class Calls(SynchronousTestCase):
         """Else nothing would bound how many of one peer are worked on."""
         client, head = opened()
         client.tell(Stat(path="/a"))
-        with self.assertRaisesRegex(MalformedFrame, "stat without a call id"):
+        with self.assertRaisesRegex(MalformedFrame, "stat request must have a call id"):
             flow(client, head)
 
     def test_id_in_use(self) -> None:

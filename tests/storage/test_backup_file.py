@@ -59,7 +59,7 @@ class Format(SynchronousTestCase):
     def test_other_file(self) -> None:
         """A file that is none is named so."""
         error = self.assertRaises(IntegrityError, verify, reading(b"x" * 10_000), "notes.txt")
-        self.assertIn("notes.txt: this is not a backup", str(error))
+        self.assertIn("notes.txt: this is not a FileGrid backup", str(error))
 
     def test_newer(self) -> None:
         """One of a later release is refused by its version (R24)."""

@@ -113,4 +113,4 @@ class BallotFileTests(unittest.SynchronousTestCase):
         content = struct.pack(">6sH", b"FGBALL", 2) + b"anything"
         self.put(content + blake3(content).digest(16))
         error = self.assertRaises(UnsupportedVersion, self.file.read)
-        self.assertIn("version 2", str(error))
+        self.assertIn("format 2", str(error))

@@ -27,7 +27,7 @@ class CrowdTests(GridCase):
         self.assertEqual(len({*states.values()}), 1, states)
         late = self.new_client("late", 3.0)
         error = self.grid.run(self.caught(late.read_bytes("/before")))
-        self.assertIn("it has as many clients as its limit of 40 open files allows", str(error))
+        self.assertIn("has as many clients as its limit of 40 open files allows", str(error))
         for client in idle:
             self.run_(client.close())
         self.grid.advance(2 * RETURN_SECONDS)

@@ -161,7 +161,7 @@ class Several(DiskCase):
             mock.patch("filegrid.chunk.disk_monitor.AT_ONCE", 1),
             mock.patch.object(DiskMonitor, "_pause", lambda disks: disks._runtime.sleep(1)),
         ):
-            node._disks._tasks.begin(node._disks._found(volume, lost))
+            node._disks._tasks.begin(node._disks._update(volume, lost))
             self.grid.advance(1)
             self.until(lambda: not node._inventory.lost_disks)
             self.grid.advance(10)

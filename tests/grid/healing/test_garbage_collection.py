@@ -107,7 +107,7 @@ class Appended(GridCase):
         for machine in self.grid.chunk_servers:
             assert isinstance(machine.node, ChunkServer)
             for chunk_id in machine.node._inventory.ids():
-                salvage.add(machine.node._store._of(chunk_id).header(chunk_id))
+                salvage.add(machine.node._store._store_for(chunk_id).header(chunk_id))
         self.assertEqual(len(salvage.chunk_ids), 4)
         newest = max(salvage.versions(), key=lambda one: one.written_ms)
         self.assertTrue(newest.whole)

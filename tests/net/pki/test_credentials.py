@@ -45,7 +45,7 @@ class CredentialsTests(SynchronousTestCase):
         """A missing file is named, with the command that makes one."""
         self.file.unlink()
         text = str(self.assertRaises(NoSuchPath, self.load))
-        self.assertIn(f"{self.file}: does not exist; copy it along", text)
+        self.assertIn(f"{self.file}: does not exist; copy the certificate", text)
 
     def test_damaged(self) -> None:
         """A file without a certificate, or without a key, says which is missing."""

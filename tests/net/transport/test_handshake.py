@@ -405,7 +405,7 @@ class RefusedClientTests(Case):
             pump(near, far)
         self.assertTrue(far.aborted)
         self.assertIsNone(served.lost)
-        self.assert_refused(reasons(events), "no handshake within 10 s")
+        self.assert_refused(reasons(events), "did not finish within 10 s")
 
     def test_too_many(self) -> None:
         """Above the limit of pending handshakes a peer is not let in, until one has gone; one host

@@ -51,11 +51,11 @@ class ListenTests(SynchronousTestCase):
 
     def test_taken(self) -> None:
         """A port that is taken is named, with what to do about it."""
-        self.assertIn("port 7000 is taken; ", self.refusal(errno.EADDRINUSE))
+        self.assertIn("port 7000 is already in use; ", self.refusal(errno.EADDRINUSE))
 
     def test_not_allowed(self) -> None:
         """A port below 1024 says what it needs."""
-        self.assertIn("port 7000 needs root", self.refusal(errno.EACCES))
+        self.assertIn("port 7000 requires root", self.refusal(errno.EACCES))
 
     def test_other_trouble(self) -> None:
         """Any other trouble is passed on in the system's words."""
@@ -108,14 +108,14 @@ class ConnectTests(SynchronousTestCase):
         up = self.connect()
         self.attempt().clientConnectionFailed(None, Failure(ConnectionRefusedError()))
         text = str(self.failureResultOf(up, Unavailable).value)
-        self.assertEqual(text, "10.0.0.1:7000: nobody listens there; is the node running?")
+        self.assertEqual(text, "10.0.0.1:7000: connection refused; check that the node is running")
 
     def test_no_connection(self) -> None:
         """The time to connect is bounded."""
         up = self.connect()
         self.reactor.advance(5)
         text = str(self.failureResultOf(up, Unavailable).value)
-        self.assertEqual(text, "10.0.0.1:7000: no answer within 5 s")
+        self.assertEqual(text, "10.0.0.1:7000: the connection timed out after 5 s")
 
     def test_no_handshake(self) -> None:
         """The same time bounds the handshake; a peer that only accepts is left."""
