@@ -173,7 +173,7 @@ class LoadTests(FolderTest):
             error = self.assertRaises(InvalidRequest, said, wrong)
             self.assertIn("list an odd number of them, each once", str(error))
         error = self.assertRaises(InvalidRequest, said, "h:1")
-        self.assertIn("give a list of NAME=HOST:PORT", str(error))
+        self.assertIn("expected a list of NAME=HOST:PORT", str(error))
 
     def test_no_home(self) -> None:
         """In a container whose user has no name nobody's home is asked for, or known."""

@@ -37,6 +37,7 @@ def df(as_json: bool) -> None:
         return
     files, trash, removed = found["files"], found["trash"], found["removed"]
     backups = found["backups"]
+    kept = f"size of the latest; {backups['kept']} kept" if backups["kept"] else "none yet"
     rows = [
         ("files", human_bytes(files["bytes"]), counted(files["files"], "file")),
         (
@@ -45,7 +46,7 @@ def df(as_json: bool) -> None:
             f"{counted(trash['files'], 'file')}; see 'filegrid trash ls'",
         ),
         ("removed", human_bytes(removed["bytes"]), removed_line(removed)),
-        ("backups", human_bytes(backups["last_bytes"]), f"the latest of {backups['kept']}"),
+        ("backups", human_bytes(backups["last_bytes"]), kept),
     ]
     table(("in the grid", "size", ""), rows)
     click.echo()

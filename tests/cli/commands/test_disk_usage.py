@@ -40,7 +40,7 @@ class Space(CommandCase):
         self.assertTrue(50 < removed["first_seconds"] <= removed["last_seconds"] <= 60)
         self.assertEqual(found["total"]["chunk_bytes"], 3 * (CHUNK + 105))
         text = self.do("df", "-h")
-        self.assertIn("free in 1 min:", text)
+        self.assertIn("freed in 1 min;", text)
         self.assertIn("chunk-1", text)
         self.grid.advance(70)
         self.assertEqual(self.json("df")["total"]["chunk_bytes"], 3 * 105)
