@@ -42,12 +42,6 @@ A client reads its settings from the first of these: the file given with `--grid
 `$FILEGRID_GRID`, `./grid.toml` and `~/.config/filegrid/grid.toml`.
 """
 
-_COMMANDS = """\
-## Commands
-
-Every command that connects to a grid also accepts these options:
-"""
-
 
 def reference() -> str:
     """Return the whole document."""
@@ -57,9 +51,10 @@ def reference() -> str:
         _table(["Setting", "Used by", "Default", "Valid values", "Description"], _services()),
         _CLIENT_SETTINGS,
         _table(["Setting", "Default", "Valid values", "Description"], _clients()),
-        _COMMANDS,
-        _table(["Option", "Description"], _global_options()),
+        "## Commands\n",
         _table(["Task", "Commands"], _index()),
+        "Every command that connects to a grid also accepts these options:\n",
+        _table(["Option", "Description"], _global_options()),
         *(_command(names, command) for names, command in _commands("filegrid", cli)),
     ]
     return "\n".join(pieces)
@@ -79,7 +74,7 @@ def _clients() -> Iterator[list[str]]:
 
 
 def _describe(key: SettingKey) -> list[str]:
-    default = "required" if key.required else f"`{_shown(key.default)}`"
+    default = "required" if key.required else _shown(key.default)
     description = f"{key.rule.help[0].upper()}{key.rule.help[1:]}."
     if key.rule.alias:
         description += f" Alias: `{key.rule.alias}`."
@@ -88,8 +83,8 @@ def _describe(key: SettingKey) -> list[str]:
 
 def _shown(default: object) -> str:
     if isinstance(default, float):
-        return f"{default:g}"
-    return str(default) if default not in ((), "") else "none"
+        return f"`{default:g}`"
+    return f"`{default}`" if default not in ((), "") else "empty"
 
 
 def _global_options() -> Iterator[list[str]]:

@@ -105,7 +105,7 @@ class SettingKey:
             return rule.allowed or "a string"
         text = "an integer" if self.kind is int else "a number"
         if rule.multiple_of != 1:
-            text += f" that is a multiple of {rule.multiple_of}"
+            text = f"a multiple of {rule.multiple_of}"
         if rule.maximum < math.inf:
             return f"{text} from {_number(rule.minimum)} to {_number(rule.maximum)}"
         return text if rule.minimum == -math.inf else f"{text} of at least {_number(rule.minimum)}"
