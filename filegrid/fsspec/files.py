@@ -63,7 +63,7 @@ class TransactionFile(GridWriter):
 
     def close(self) -> None:
         if not self.closed:
-            self._hand_over()
+            self._send_buffer()
             self._runner.run(self._upload.finish)
             self._is_ended = True
 

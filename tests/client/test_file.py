@@ -228,11 +228,11 @@ class Writing(BlockingCase):
         file = self.blocking.open("/f", "wb")
 
         def lose() -> None:
-            file._gathered.clear()
+            file._buffer.clear()
             raise KeyboardInterrupt
 
         file.write(b"first")
-        with mock.patch.object(file, "_hand_over", lose):
+        with mock.patch.object(file, "_send_buffer", lose):
             self.assertRaises(KeyboardInterrupt, file.write, bytes(WRITE_BUFFER_BYTES))
         self.assertRaises(KeyboardInterrupt, file.close)
         self.assertRaises(NoSuchPath, self.blocking.stat, "/f")

@@ -10,7 +10,7 @@ from twisted.python.failure import Failure
 
 from filegrid.errors import GridError
 
-Key = TypeVar("Asked")
+Key = TypeVar("Key")
 Answer = TypeVar("Answer")
 Decided = TypeVar("Decided")
 

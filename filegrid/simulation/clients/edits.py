@@ -39,7 +39,9 @@ async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence
                 await file.truncate(offset)
         await file.publish()
     except (NoSpace, Unavailable) as error:
-        if file._doubtful:  # a mount looks itself whether it was done, and that was not answered
+        if (
+            file._unconfirmed_id
+        ):  # a mount looks itself whether it was done, and that was not answered
             raise OutcomeUnknown("no answer came to the change", path) from error
         raise
     finally:

@@ -255,7 +255,7 @@ class Stalls(GridCase):
         for machine in self.grid.chunk_servers:
             self.grid.network.weather(machine.name, "client-1").bytes_per_second = 100_000
         self.assertGreater(self.seconds_of("/f", data), 3)
-        self.assertEqual(self.client.access.hedges._saved, MAX_HEDGE_BURST)
+        self.assertEqual(self.client.access.hedges._tokens, MAX_HEDGE_BURST)
 
     def seconds_of(self, path: str, data: bytes) -> float:
         begun = self.grid.clock.seconds()

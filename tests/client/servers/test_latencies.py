@@ -16,7 +16,7 @@ class Slow(SynchronousTestCase):
         for name in ("a", "b", "c"):
             self.assertEqual(self.latencies.note(name, 0.02), "")
         reasons = [self.latencies.note("c", 4.0) for _ in range(3)]
-        self.assertIn("elsewhere", reasons[-1])
+        self.assertIn("on other servers", reasons[-1])
         self.assertEqual(self.latencies.note("a", 0.03), "")
 
     def test_all_slow(self) -> None:

@@ -77,7 +77,7 @@ class Uploads(S3Case):
         """An upload is completed without a look at each of its parts, up to 10,000."""
         upload = self.begin_upload("many")
         etags = [(number, self.send_part("many", upload, number, b"x" * PART)) for number in (1, 2)]
-        self.patch(Concatenation, "_look_at", None)
+        self.patch(Concatenation, "_stat_file", None)
         self.assertEqual(self.complete("many", upload, etags).status, 200)
 
     def test_uneven(self) -> None:

@@ -143,7 +143,7 @@ class Joined(CopyCase):
 
     def test_source_replaced(self) -> None:
         """Where a part is replaced while others are written anew, nothing is made of them."""
-        pour = Concatenation._pour
+        pour = Concatenation._copy_data
 
         async def replace_then_pour(
             joint: Concatenation, stats: Sequence[Stat], writer: StreamUpload
@@ -151,7 +151,7 @@ class Joined(CopyCase):
             await self.client.write_bytes("/part-0", b"", overwrite=True)
             await pour(joint, stats, writer)
 
-        self.patch(Concatenation, "_pour", replace_then_pour)
+        self.patch(Concatenation, "_copy_data", replace_then_pour)
         with self.assertRaises(VersionConflict):
             self.join(CHUNK, 10, CHUNK)
         with self.assertRaises(NoSuchPath):
