@@ -140,7 +140,7 @@ class ReactorThreadTests(SynchronousTestCase):
                 print(ReactorThread().run(work), flush=True)
                 os._exit(0)
         """)
-        self.assertIn("forked", printed)
+        self.assertIn("after a fork", printed)
         self.assertEqual(printed.splitlines()[1:], ["5", "5"])
 
     def test_own_thread(self) -> None:

@@ -40,7 +40,7 @@ class RetryBudget:
         # Add jitter, so that clients do not all retry at once when a head comes back.
         seconds = self._pause_seconds * self._runtime.random.uniform(0.5, 1.0)
         self._pause_seconds = min(self._pause_seconds * 2, MAX_PAUSE_SECONDS)
-        with part("retry backoff"):
+        with part("before trying again"):
             await deferLater(self._runtime.clock, min(left, max(seconds, at_least_seconds)))
         return self.left_seconds > MIN_PAUSE_SECONDS
 

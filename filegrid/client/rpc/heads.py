@@ -98,7 +98,7 @@ class HeadLinks(NoService):
                 raise DeadlineExceeded(
                     f"no head can be reached ({why})", advice="check that the grid is running"
                 )
-            with part("connecting to a head"):
+            with part("no head reached"):
                 await self._any_up(min(POLL_SECONDS, retry_budget.left_seconds))
 
     def learn(self, address: Address, error: GridError) -> None:

@@ -302,7 +302,9 @@ class Changes(SessionCase):
         self.head.kill()
         self.world.advance(31)
         failure = self.failureResultOf(answer, OutcomeUnknown)
-        self.assertTrue(str(failure.value).startswith("/a: no answer came"))
+        self.assertTrue(
+            str(failure.value).startswith("/a: the change was sent but not acknowledged")
+        )
 
     def test_never_sent(self) -> None:
         """A change that reached no head was surely not applied: the grid is unavailable."""
