@@ -64,7 +64,7 @@ class Telling(unittest.SynchronousTestCase):
     def test_leader_hears_at_once(self) -> None:
         self.telling.add(came(0, 3))
         self.telling.leads = True
-        self.telling.expire()
+        self.telling.reschedule()
         self.clock.advance(0)
         self.assertEqual(self.counts(), [3])
         self.telling.add(came(3, 1))

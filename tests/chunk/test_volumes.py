@@ -75,7 +75,7 @@ class ComingBack(SynchronousTestCase):
         runtime = mock.Mock(sleep=lambda _: succeed(None))
         runtime.threads.run = run
         disks = DiskMonitor(runtime, self.volumes, inventory)
-        disks._forget = inventory.listen(self.volumes.changed)
+        disks._unsubscribe = inventory.listen(self.volumes.changed)
 
         def attach() -> list[Chunk]:
             self.old.last = DiskHealth(condition=Condition.GOOD)

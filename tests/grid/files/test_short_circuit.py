@@ -152,7 +152,7 @@ class ShortCircuit(ShortCircuitCase):
     def test_heals(self) -> None:
         """Servers of one machine copy from each other's files."""
         never = mock.Mock(side_effect=AssertionError("copied over the network"))
-        with mock.patch.object(Replicator, "_copy_sent", never):
+        with mock.patch.object(Replicator, "_copy_remote", never):
             self.lose_a_server()
 
     def test_file_is_broken(self) -> None:
