@@ -103,15 +103,16 @@ class Several(DiskCase):
         """What was removed while a disk was away goes when it is back, however much it is: nobody
         is asked, as the log has not forgotten it."""
         self.patch(garbage_collector, "MAX_UNEXPLAINED", 0)
-        self.assertGreater(self.chunks_on(self.victim, "/disk-2"), 0)
-        self.unmount("/disk-2")
+        disk = max("/disk-2", "/disk-3", key=lambda one: self.chunks_on(self.victim, one))
+        self.assertGreater(self.chunks_on(self.victim, disk), 0)
+        self.unmount(disk)
         self.grid.advance(4)
         for number in range(self.files):
             self.run_(self.client.remove(f"/f{number}"))
         self.grid.advance(20)
-        self.mount("/disk-2")
+        self.mount(disk)
         self.grid.advance(30)
-        self.assertEqual(self.chunks_on(self.victim, "/disk-2"), 0)
+        self.assertEqual(self.chunks_on(self.victim, disk), 0)
 
     def test_lost_as_it_returns(self) -> None:
         """A disk that goes again while it is read has no replicas that count."""
@@ -158,7 +159,7 @@ class Several(DiskCase):
         volume = max(list(node._store)[1:], key=lambda one: len(one.store.ids()))
         lost = DiskHealth(condition=Condition.LOST, trouble="it has not answered for 5 s")
         with (
-            mock.patch("filegrid.chunk.disk_monitor.AT_ONCE", 1),
+            mock.patch("filegrid.chunk.disk_monitor.CHUNKS_PER_STEP", 1),
             mock.patch.object(DiskMonitor, "_pause", lambda disks: disks._runtime.sleep(1)),
         ):
             node._disks._tasks.begin(node._disks._update(volume, lost))
