@@ -121,7 +121,7 @@ class NewFiles(Changing):
     def test_stale_not_found(self) -> None:
         """Without O_TRUNC, create checks the grid instead of a cached "not found"."""
         self.grid.advance(1)
-        self.patch(AttributeCache, "_take", lambda *_: None)  # the change feed lags
+        self.patch(AttributeCache, "_apply", lambda *_: None)  # the change feed lags
         self.run_(self.tree.make_folder("/d", 0o755))
         for path in ("/f", "/d/f"):
             self.assertIsNone(self.size(path))
@@ -136,7 +136,7 @@ class NewFiles(Changing):
         self.put("/f", b"1")
         self.grid.advance(1)
         self.assertEqual(self.size("/f"), 1)
-        self.patch(AttributeCache, "_take", lambda *_: None)
+        self.patch(AttributeCache, "_apply", lambda *_: None)
         self.run_(self.other.remove("/f"))
         with self.assertRaises(FileNotFoundError):
             self.open("/f")
