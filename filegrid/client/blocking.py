@@ -377,9 +377,11 @@ class Grid:
 
         :param path: the grid path of the file.
         :returns: a :class:`GridEditor`.
-        :raises NoSuchPath, IsAFolder: if `path` is not a file.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises IsAFolder: if `path` is a folder.
 
-        :raises NoSuchPath, IsAFolder: if `path` is not a file.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises IsAFolder: if `path` is a folder.
         """
         return GridEditor(self.runner, self.runner.run(lambda: self.client.edit(path)))
 

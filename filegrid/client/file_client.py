@@ -333,7 +333,8 @@ class FileClient(NamespaceOperations, AdminOperations):
 
         :param path: the grid path of the file.
         :returns: a :class:`FileEditor`.
-        :raises NoSuchPath, IsAFolder: if `path` is not a file.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises IsAFolder: if `path` is a folder.
         """
         content = await self.open_read(path)
         path = content.stat.path

@@ -77,7 +77,8 @@ class NamespaceOperations:
         :param after: list only names greater than this.
         :param limit: the maximum number of entries; None for a full page of 1000.
         :returns: the entries, and the `after` value for the next page, or None after the last page.
-        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises NotAFolder: if `path` is not a folder.
         """
         request = head_pb2.List(path=lookup_path(path), after=after, limit=limit or LIST_PAGE)
         listing = await self.context.session.call(request, head_pb2.Listing)
@@ -96,7 +97,8 @@ class NamespaceOperations:
         :param after: list only names greater than this.
         :returns: a :class:`Content` for each entry, and the `after` value for the next page, or
             None after the last page.
-        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises NotAFolder: if `path` is not a folder.
         """
         request = head_pb2.List(
             path=lookup_path(path), after=after, with_chunks=True, knows_parts=True, takes_data=True
@@ -166,7 +168,8 @@ class NamespaceOperations:
     async def can_list_all(self, path: AnyPath) -> bool:
         """Return whether the caller's permissions let a listing show everything in a folder.
 
-        :raises NoSuchPath, NotAFolder: if `path` is not a folder.
+        :raises NoSuchPath: if `path` does not exist.
+        :raises NotAFolder: if `path` is not a folder.
         """
         request = head_pb2.List(path=lookup_path(path), limit=1)
         return not (await self.context.session.call(request, head_pb2.Listing)).in_part
