@@ -51,6 +51,7 @@ _MODULE_OF = {
     "good_replicas": "filegrid.client.tools.fsck",
     "invite": "filegrid.client.tools.enrollment",
     "lookup_path": "filegrid.client.core.paths",
+    "make_folders": "filegrid.client.local.folders",
     "normalize_path": "filegrid.client.core.paths",
     "path_text": "filegrid.client.core.paths",
     "revoke": "filegrid.client.tools.enrollment",
@@ -73,6 +74,7 @@ if TYPE_CHECKING:
     from filegrid.client.file import GridEditor, GridReader, GridWriter
     from filegrid.client.file_client import FileClient
     from filegrid.client.grid import GridClient
+    from filegrid.client.local.folders import make_folders
     from filegrid.client.read.content import Content
     from filegrid.client.read.reader import SEGMENT_BYTES, Reader
     from filegrid.client.stat import NANOSECONDS, FolderPolicy, KeyPage, Stat, Trashed
@@ -137,6 +139,7 @@ __all__ = [
     "good_replicas",
     "invite",
     "lookup_path",
+    "make_folders",
     "normalize_path",
     "path_text",
     "revoke",

@@ -10,8 +10,7 @@ from typing import Any
 
 from fsspec.callbacks import DEFAULT_CALLBACK
 
-from filegrid.client import GridClient
-from filegrid.client.local.folders import make_folders
+from filegrid.client import GridClient, make_folders
 from filegrid.fsspec.operations import create_with_parents, do_all, stat_following_links
 from filegrid.fsspec.plans import Pairs
 
