@@ -101,10 +101,8 @@ class StateExecutor:
 
     async def apply(self, entries: Sequence[Entry]) -> list[Outcome]:
         """Apply entries to the namespace and return their outcomes."""
-        is_small = len(entries) <= MAX_APPLIED_PER_TICK and all(
-            is_cheap(entry.command) for entry in entries
-        )
-        if not self._applies_on_reactor or not is_small:
+        fits_in_tick = self._applies_on_reactor and len(entries) <= MAX_APPLIED_PER_TICK
+        if not fits_in_tick or not all(is_cheap(entry.command) for entry in entries):
             return await self.run(self._namespace.apply, entries)
         with self._timed():
             return self._namespace.apply(entries, hold=True)
