@@ -79,7 +79,7 @@ function plotOf(one) {
     axes: [
       { ...axis, grid: { show: false }, size: 22, space: 70,
         values: (plot, splits) => splits.map((at) => new Date(at * 1000).toLocaleTimeString([], { timeStyle: "short" })) },
-      { ...axis, grid: { stroke: colour("line"), width: 1 }, size: 64, space: 40,
+      { ...axis, grid: { stroke: colour("line"), width: 1 }, size: 76, space: 40,
         values: (plot, splits) => splits.map(curve.shown) },
     ],
     series: [{}, ...curve.lines.map(([, , name], line) => ({
