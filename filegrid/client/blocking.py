@@ -375,11 +375,12 @@ class Grid:
 
         Closing the file publishes the changes, and uploads only the chunks that they touch::
 
+            with grid.edit("/disk.img") as file:
+                file.seek(512)
+                file.write(b"new label")
+
         :param path: the grid path of the file.
         :returns: a :class:`GridEditor`.
-        :raises NoSuchPath: if `path` does not exist.
-        :raises IsAFolder: if `path` is a folder.
-
         :raises NoSuchPath: if `path` does not exist.
         :raises IsAFolder: if `path` is a folder.
         """
