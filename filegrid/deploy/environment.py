@@ -11,8 +11,8 @@ from pathlib import Path
 from shlex import quote, split
 from typing import TYPE_CHECKING
 
-from filegrid.cli.common.authority import authority_folder
-from filegrid.cli.common.output import connect
+from filegrid import connect
+from filegrid.deploy.authority_files import authority_folder
 from filegrid.errors import AlreadyExists
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def write_environment(grid: LocalGrid) -> None:
     address = f"https://127.0.0.1:{next(iter(gateways.values()))}"
     _write(grid.folder / "web.env", {"FILEGRID_WEB_URL": address})
     if (key := _known_key(grid)) is None:
-        with connect(grid.operator_file, _KEY_SECONDS) as operator:
+        with connect(grid.operator_file, timeout_seconds=_KEY_SECONDS) as operator:
             made = operator.runner.run(lambda: _make_key(operator.client))
             key = made.access_key, made.secret_key
     _write(

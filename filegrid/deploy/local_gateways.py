@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from filegrid.cli.common.authority import authority_folder, certificate_file
+from filegrid.deploy.authority_files import authority_folder, certificate_file
 from filegrid.deploy.local_home import Home, load_home, save_home
 from filegrid.deploy.local_ports import free_ports
 from filegrid.deploy.local_setup import GATEWAY_HOSTS, write_gateway_settings

@@ -8,9 +8,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from filegrid.cli.common.authority import authority_folder, certificate_file
 from filegrid.config.schema import Toml, keys, write_toml
 from filegrid.config.settings import Settings
+from filegrid.deploy.authority_files import authority_folder, certificate_file
 from filegrid.deploy.local_home import Home, Shape, role_of, save_home, settings_of
 from filegrid.deploy.local_ports import HOST, free_ports
 from filegrid.errors import AlreadyExists

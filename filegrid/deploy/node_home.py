@@ -23,13 +23,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-from filegrid.cli.commands.config import fill_sample, unit
-from filegrid.cli.common.authority import authority_folder, certificate_file
-from filegrid.cli.common.output import note
 from filegrid.config.schema import Toml, keys, parse_text, write_toml
 from filegrid.config.settings import Settings, check_overrides, load
+from filegrid.deploy.authority_files import authority_folder, certificate_file
 from filegrid.deploy.executables import twistd
 from filegrid.deploy.node_address import find_address, listen_for
+from filegrid.deploy.notes import note
+from filegrid.deploy.samples import fill_sample, unit
 from filegrid.errors import AlreadyExists, InvalidRequest
 from filegrid.model import USERS, Address, Identity, Peer, Role
 from filegrid.net.pki.authority import Authority, Certificate, write_atomically

@@ -17,10 +17,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from filegrid.cli.common.authority import authority_folder, certificate_file
-from filegrid.cli.common.output import note
 from filegrid.config.schema import expand_home, read_toml, write_toml
+from filegrid.deploy.authority_files import authority_folder, certificate_file
 from filegrid.deploy.local_home import Home, Shape, has_home, load_home
+from filegrid.deploy.notes import note
 from filegrid.errors import InvalidRequest, NoSuchPath, WrongGrid
 from filegrid.model import Role
 from filegrid.storage.data_folder import NODE_FILE

@@ -10,7 +10,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeAlias
 
-from filegrid.cli.common.output import note
+from filegrid.deploy.notes import note
 from filegrid.errors import GridError, NoSuchChunk, one_line
 from filegrid.model import Chunk
 from filegrid.protocol.wire.backup_pb2 import BackupHeader

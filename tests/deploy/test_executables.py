@@ -11,8 +11,8 @@ from click.testing import CliRunner
 from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.cli.app import cli
-from filegrid.cli.commands.config import unit
 from filegrid.deploy.executables import twistd
+from filegrid.deploy.samples import unit
 
 FILE = "/usr/local/bin/filegrid"
 

@@ -15,8 +15,8 @@ import click
 
 from filegrid.cli.app import with_shared_options
 from filegrid.cli.commands.revoke import revoke
-from filegrid.cli.common.authority import authority_folder, certificate_file
 from filegrid.cli.common.output import note, print_json
+from filegrid.deploy.authority_files import authority_folder, certificate_file
 from filegrid.errors import AlreadyExists
 from filegrid.model import HOLDERS, Role
 

@@ -5,21 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from filegrid.deploy.authority_files import authority_folder
 from filegrid.errors import NoSuchPath, NotPermitted
 
 if TYPE_CHECKING:
     from filegrid.cli.common.output import Invocation
     from filegrid.net.pki.authority import Authority
-
-
-def authority_folder(home: Path) -> Path:
-    """Return the folder of the certificate authority in a grid's home folder."""
-    return home / "ca"
-
-
-def certificate_file(home: Path, name: str) -> Path:
-    """Return the default file for the certificate and private key of `name`."""
-    return home / "certificates" / f"{name}.pem"
 
 
 def find_authority(home: Path | None, invocation: Invocation) -> Authority | None:

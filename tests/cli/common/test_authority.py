@@ -8,8 +8,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.cli.common.authority import authority_folder, find_authority
+from filegrid.cli.common.authority import find_authority
 from filegrid.cli.common.output import Invocation
+from filegrid.deploy.authority_files import authority_folder
 from filegrid.deploy.node_home import create
 from filegrid.errors import NotPermitted
 from filegrid.net.pki.authority import Authority

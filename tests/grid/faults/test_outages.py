@@ -169,7 +169,7 @@ class HeadFails(GridCase):
         self.grid.head.disk.wipe()
         with self.assertRaises(InvalidRequest) as caught:
             self.grid.head.start()
-        self.assertIn("there is no grid in this head's data", str(caught.exception))
+        self.assertIn("the data folder holds no grid", str(caught.exception))
 
     def test_lost_reply(self) -> None:
         """A change whose reply was lost is not applied twice, and not reported as failed."""

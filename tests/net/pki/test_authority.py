@@ -20,7 +20,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from filegrid.auth.revocations import VALID_BEFORE_SECONDS
 from filegrid.cli.app import cli
 from filegrid.cli.commands.ca import ca
-from filegrid.cli.common.authority import authority_folder
+from filegrid.deploy.authority_files import authority_folder
 from filegrid.errors import AlreadyExists, DiskFailed, InvalidRequest, NoSuchPath, NotPermitted
 from filegrid.model import Identity, Role
 from filegrid.net.pki.authority import Authority, State, identity_of

@@ -1,0 +1,10 @@
+"""Remarks for the operator while a home folder is set up."""
+
+from __future__ import annotations
+
+import sys
+
+
+def note(text: str) -> None:
+    """Print a remark on standard error."""
+    print(text, file=sys.stderr)
