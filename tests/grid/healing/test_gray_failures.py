@@ -96,7 +96,7 @@ class Gray(GridCase):
         for name in ("client-1", "client-2"):
             self.grid.network.weather(BAD, name).latency_seconds = 2.0
         self.read_until_suspect("/f")
-        self.assertIn("elsewhere", self.shown().reason)
+        self.assertIn("on other servers", self.shown().reason)
 
     def test_peers(self) -> None:
         """Servers that only each other cannot reach are shown so, and serve on: writers send to
