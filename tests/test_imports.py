@@ -17,7 +17,7 @@ ROOT = Path(filegrid.__file__).parent
 
 VALUES = "errors levels model protocol/wire"
 """The value types, which do no I/O."""
-IO = f"{VALUES} filegrid auth formats lru net protocol runtime storage trace twisted"
+IO = f"{VALUES} filegrid auth formats lru net plurals protocol runtime storage trace twisted"
 """The packages that code with I/O builds on; "filegrid" is the root, which has the version."""
 SERVICE = f"{IO} config election monitoring service"
 """The packages that every service builds on."""
@@ -30,6 +30,7 @@ ALLOWED = {
     "model": "errors paths protocol/wire",
     "paths": "errors",
     "lru": "",
+    "plurals": "",
     "hashing": "errors model runtime",
     "trace": "protocol/wire",
     "runtime": "auth config model monitoring twisted",

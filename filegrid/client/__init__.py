@@ -32,7 +32,7 @@ _MODULE_OF = {
     "GridSettings": "filegrid.client.admin.operations",
     "GridWriter": "filegrid.client.file",
     "KeyPage": "filegrid.client.stat",
-    "MAX_BUFFERED_BYTES": "filegrid.client.write.policy",
+    "MAX_BUFFERED_BYTES": "filegrid.client.core.size_limits",
     "NANOSECONDS": "filegrid.client.stat",
     "NewFile": "filegrid.client.write.batch_writer",
     "Reader": "filegrid.client.read.reader",
@@ -69,6 +69,7 @@ if TYPE_CHECKING:
     from filegrid.client.blocking import Grid, connect
     from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path, path_text
     from filegrid.client.core.runner import Runner, Work
+    from filegrid.client.core.size_limits import MAX_BUFFERED_BYTES
     from filegrid.client.core.window import Window
     from filegrid.client.edit.editor import FileEditor
     from filegrid.client.file import GridEditor, GridReader, GridWriter
@@ -84,7 +85,6 @@ if TYPE_CHECKING:
     from filegrid.client.transfer_report import FILES_IN_FLIGHT, visit_all
     from filegrid.client.watch import BlockingWatch, Change, Watch
     from filegrid.client.write.batch_writer import BatchWriter, NewFile
-    from filegrid.client.write.policy import MAX_BUFFERED_BYTES
     from filegrid.client.write.upload import StreamUpload
     from filegrid.client.write.writer import FileWriter
     from filegrid.protocol.wire.values_pb2 import Attributes

@@ -13,12 +13,12 @@ from itertools import islice
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.plurals import plural
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.net.tasks import Tasks
+from filegrid.plurals import plural
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime

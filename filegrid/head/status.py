@@ -10,7 +10,6 @@ from filegrid.head.cluster.verdicts import HealthVerdicts
 from filegrid.head.event_recorder import EventRecorder
 from filegrid.head.healing.healing import Healing
 from filegrid.head.log.upgrade import RollingUpgrade
-from filegrid.head.plurals import plural
 from filegrid.head.recovery.scheduled_backups import ScheduledBackups
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
@@ -19,6 +18,7 @@ from filegrid.head.servers.server import ServerRecord
 from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.levels import RELEASES, Level, release_of
+from filegrid.plurals import plural
 from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.runtime import Runtime
 

@@ -16,7 +16,9 @@ OLD = 1_000_000_000
 STAT = "find . -mindepth 1 -printf '%P %M %T@ %l\\0' | sort -z"
 """Path, kind and permissions, time, and where links lead, of everything."""
 
-SAVES_AT_ONCE = "from filegrid.client import resumable; resumable.MIN_CHECKPOINT_SECONDS = 0; "
+SAVES_AT_ONCE = (
+    "from filegrid.client.write import resumable; resumable.MIN_CHECKPOINT_SECONDS = 0; "
+)
 """A file that is sent within a second is else not saved before it is whole."""
 
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from filegrid.client.core.retry import RetryBudget, as_timeout
+from filegrid.client.core.size_limits import is_batched
 from filegrid.client.local.payload import Payload
 from filegrid.client.servers.context import MAX_TICKETS, ClientContext
 from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.attempt import Attempt
 from filegrid.client.write.pipeline import Pipeline
-from filegrid.client.write.policy import is_batched
 from filegrid.errors import GridError, TicketRefused, Unavailable
 from filegrid.model import Chunk
 from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin

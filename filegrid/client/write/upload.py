@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
 
+from filegrid.client.core.size_limits import is_inline
 from filegrid.client.core.window import Window
 from filegrid.client.local.payload import Payload, SpooledPayload, flat, hash_payload
 from filegrid.client.rpc.session_state import OpenedSession
@@ -14,7 +15,6 @@ from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.append import AppendBase
 from filegrid.client.write.chunk_writer import ChunkWriter
 from filegrid.client.write.inline import publish_inline
-from filegrid.client.write.policy import is_inline
 from filegrid.errors import (
     AlreadyExists,
     GridError,

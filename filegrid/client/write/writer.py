@@ -1,6 +1,7 @@
 """The file writer: upload a local file, bytes or a stream as one new version of a file.
 
-Every upload of a whole file starts here. :mod:`filegrid.client.write.policy` holds the size limits.
+Every upload of a whole file starts here. :mod:`filegrid.client.core.size_limits` holds the size
+limits.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED, merged_with_local
+from filegrid.client.core.size_limits import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.client.local.compare import local_digests
 from filegrid.client.local.payload import BytesPayload, FilePayload, flat
 from filegrid.client.local.source import LoadedFile, LocalSource, open_source
@@ -23,7 +25,6 @@ from filegrid.client.servers.context import ClientContext
 from filegrid.client.stat import Stat
 from filegrid.client.write.append import plan_append
 from filegrid.client.write.inline import publish_inline
-from filegrid.client.write.policy import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.client.write.upload import StreamUpload, Upload
 from filegrid.errors import (
     TO_REPLACE,

@@ -19,7 +19,6 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from filegrid.errors import GridError
-from filegrid.head.plurals import plural
 from filegrid.head.servers.deficits import DrainBacklog
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.liveness import State
@@ -28,6 +27,7 @@ from filegrid.head.state.view import NamespaceView, Standing
 from filegrid.head.worker import Worker
 from filegrid.model import ChunkId
 from filegrid.net.tasks import Tasks
+from filegrid.plurals import plural
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime

@@ -11,13 +11,13 @@ from filegrid.head.healing.garbage_collector import GarbageCollector
 from filegrid.head.healing.pruner import Pruner
 from filegrid.head.healing.re_replication import Repairer
 from filegrid.head.healing.rebalancer import Rebalancer
-from filegrid.head.plurals import plural
 from filegrid.head.servers.fleet import Fleet
 from filegrid.head.servers.reachability import ReachabilityMonitor
 from filegrid.head.servers.roster import RecordEvent
 from filegrid.head.state.view import NamespaceView
 from filegrid.model import ChunkId
 from filegrid.net.tasks import FatalCheck
+from filegrid.plurals import plural
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.head_pb2 import Work
 from filegrid.runtime import Runtime

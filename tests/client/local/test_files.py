@@ -12,6 +12,7 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from filegrid.client.core.size_limits import MAX_SMALL_FILE_BYTES
 from filegrid.client.local import source as local_source
 from filegrid.client.local.source import (
     LoadedFile,
@@ -26,7 +27,6 @@ from filegrid.client.local.target import (
     open_target,
     write_small,
 )
-from filegrid.client.write.policy import MAX_SMALL_FILE_BYTES
 from filegrid.errors import (
     AlreadyExists,
     IsAFolder,

@@ -7,8 +7,8 @@ import os
 from ctypes import c_int
 from pathlib import Path
 
+from filegrid.client.core.size_limits import MAX_SMALL_FILE_BYTES, MAX_UNCHECKED_BYTES
 from filegrid.client.write import upload
-from filegrid.client.write.policy import MAX_SMALL_FILE_BYTES, MAX_UNCHECKED_BYTES
 from filegrid.errors import (
     AlreadyExists,
     DiskFailed,

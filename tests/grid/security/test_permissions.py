@@ -113,7 +113,7 @@ class Reading(RightsCase):
             page.content_id = content_id
             guess = self.finished(self.ann.access.session.call(page, head_pb2.ManifestPage))
             error = self.failureResultOf(guess, ContentCollected).value
-            self.assertIn("gone", str(error))
+            self.assertIn("no longer exists", str(error))
 
     def test_backups_into_a_folder(self) -> None:
         """Who may only add sends a folder twice, with more in it the second time."""

@@ -338,5 +338,5 @@ class Grants(TicketsCase):
             with self.assertRaises(UnsupportedVersion) as caught:
                 self.run_(work)
             self.assertIn("release 0.1.0", str(caught.exception))
-            self.assertIn("install release 0.2.0", str(caught.exception))
+            self.assertIn("upgrade to release 0.2.0", str(caught.exception))
         self.run_(old.close())
