@@ -1,4 +1,4 @@
-"""A test case with a whole simulated grid, and some bytes to store in it."""
+"""A base class for tests that run a simulated grid, and a generator of test data."""
 
 from __future__ import annotations
 
@@ -33,19 +33,21 @@ CHUNK = 256 * 1024
 
 
 def content(length: int, seed: int = 1) -> bytes:
-    """Bytes of which no two blocks are alike."""
+    """Return pseudo-random bytes in which no two blocks are equal."""
     return random.Random(seed).randbytes(length)
 
 
 TESTS_PER_LOOK = 20
-"""In one of so many what has gone since is looked for among all that is there."""
+"""The number of tests between full garbage collections, which include frozen objects."""
 
 _tests = itertools.count()
 
 
 def _pass_over_what_is_there() -> None:
-    """Collections do not go through the modules again, nor through what earlier tests have left:
-    that would be most of their time."""
+    """Freeze existing objects so that the garbage collector skips them.
+
+    Scanning modules and the leftovers of earlier tests would take most of each collection's time.
+    """
     if next(_tests) % TESTS_PER_LOOK == 0:
         gc.unfreeze()
     gc.collect()
@@ -53,7 +55,7 @@ def _pass_over_what_is_there() -> None:
 
 
 class _Later:
-    """A test result that hears of failures in the end."""
+    """A test result wrapper that defers errors and failures until :meth:`tell` is called."""
 
     def __init__(self, result: Any) -> None:
         self._result = result
@@ -72,7 +74,9 @@ class _Later:
 
 
 class GridCase(SynchronousTestCase):
-    """Each test has a grid of its own, seeded by its name: it is the same at every run."""
+    """A test case with its own simulated grid, seeded from the test id so that runs are
+    repeatable.
+    """
 
     settings: dict[str, int] = {}
     sections: dict[str, Any] = {}
@@ -84,8 +88,11 @@ class GridCase(SynchronousTestCase):
     log_sizes = SIMULATED_SIZES
 
     def run(self, result: TestResult | None = None) -> None:
-        """What fails is told once the grid has ended: until then all Deferreds are taken for its
-        own, and those by which a worker of trial tells something would never fire."""
+        """Run the test, and report failures only after the grid has stopped.
+
+        A running grid treats every Deferred as its own, so the Deferreds that a trial worker uses
+        to report results would never fire.
+        """
         told = _Later(result)
         SynchronousTestCase.run(self, told)
         told.tell()
@@ -108,7 +115,7 @@ class GridCase(SynchronousTestCase):
 
     def tearDown(self) -> None:
         self.run_(self.client.close())
-        gc.collect()  # so that an error nobody took is this test's, not a later one's
+        gc.collect()  # so that an unhandled error fails this test, not a later one
         self.grid.end()
 
     def new_client(
@@ -120,7 +127,7 @@ class GridCase(SynchronousTestCase):
         )
 
     def shorten_sessions(self, seconds: int) -> None:
-        """Those that begin from now on; until they end a grid has much to do."""
+        """Shorten the lease of new sessions, since simulating a full lease is slow."""
         for module in (sessions, view, files, internal_session):
             self.patch(module, "SESSION_LEASE_MS", 1000 * seconds)
 
@@ -149,7 +156,7 @@ class GridCase(SynchronousTestCase):
         return [one.server for one in self.manifest(path).chunks[index].replicas]
 
     def flip(self, path: str, server: str, index: int = 0, offset: int = 100) -> None:
-        """Damage a byte of a replica on its disk."""
+        """Corrupt one byte of a replica on its disk."""
         chunk = Chunk.from_wire(self.manifest(path).chunks[index].chunk)
         machine = self.grid.machine(server)
         assert isinstance(machine.node, ChunkServer)
@@ -159,14 +166,14 @@ class GridCase(SynchronousTestCase):
         machine.disk.flip_bits(str(Path("/data") / file), start + offset)
 
     def stored_chunks(self, machine: Machine) -> set[str]:
-        """The ids of what lies on a server's disk, whether it runs or not."""
+        """Return the ids of the chunks on a server's disk, even if the server is down."""
         return {chunk_id.hex() for chunk_id in stored_chunks(machine)}
 
     def all_stored(self) -> set[str]:
         return set().union(*(self.stored_chunks(one) for one in self.grid.chunk_servers))
 
     def until_healthy(self, seconds: float = 60.0) -> float:
-        """Let time pass until every chunk has its replicas; how long it took."""
+        """Advance time until every chunk is fully replicated, and return the seconds elapsed."""
         begun = self.grid.clock.seconds()
         while True:
             counts = self.status().chunks

@@ -1,4 +1,4 @@
-"""Descriptors that run out: clients that only stay connected, and machines that have none left."""
+"""Test file descriptor exhaustion, caused by idle clients or by the machine itself."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class CrowdTests(GridCase):
     chunk_servers = 3
 
     def test_places_for_nodes(self) -> None:
-        """Clients fill their half of a head's descriptors, and a chunk server still joins."""
+        """A chunk server can still join when clients fill their half of a head's descriptors."""
         self.grid.head.kill()
         self.grid.most_open = 40
         self.grid.wait(self.grid.head.start())
@@ -47,8 +47,8 @@ class StarvedTests(GridCase):
     chunk_servers = 3
 
     def test_votes(self) -> None:
-        """Heads that cannot open a file when the leader dies elect another as soon as they can."""
-        self.grid.advance(5)  # until all have a vote
+        """Heads that cannot open files when the leader dies hold an election once they can."""
+        self.grid.advance(5)  # until every head can vote
         leader = self.grid.leader()
         assert leader is not None
         others = [one for one in self.grid.heads if one is not leader]
@@ -65,7 +65,7 @@ class StarvedTests(GridCase):
         self.put("/after", b"served")
 
     def test_disks(self) -> None:
-        """A chunk server that cannot open a file has not lost its disk."""
+        """A chunk server that runs out of descriptors does not mark its disk as failed."""
         self.put("/file", content(300_000))
         for machine in self.grid.chunk_servers:
             machine.disk.starved = True

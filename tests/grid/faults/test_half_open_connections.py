@@ -1,4 +1,4 @@
-"""Connections that are lost at one end only, as nobody could say so at the other."""
+"""Test half-open connections, which one end has dropped without the other end noticing."""
 
 from __future__ import annotations
 
@@ -6,14 +6,14 @@ from filegrid.model import Role
 from tests.grid.case import CHUNK, GridCase, content
 
 BACK_SECONDS = 15.0
-"""What it takes to notice, and to connect again."""
+"""The time needed to detect a dead connection and reconnect."""
 
 
 class VanishedCase(GridCase):
     def setUp(self) -> None:
         super().setUp()
         self.put("/f", content(4 * CHUNK))
-        self.grid.advance(10)  # from now on nobody has news for anybody
+        self.grid.advance(10)  # from now on, all connections are idle
 
     def assert_green(self) -> None:
         status = self.status()
@@ -22,7 +22,7 @@ class VanishedCase(GridCase):
 
 class OneHead(VanishedCase):
     def test_all_cut_off(self) -> None:
-        """Servers that the head gave up while it was cut off from them are back soon after."""
+        """Chunk servers that the head dropped during a partition reconnect soon after it heals."""
         self.grid.network.isolate(self.grid.head.name)
         self.grid.advance(12)
         self.grid.network.rejoin(self.grid.head.name)
@@ -34,7 +34,7 @@ class ThreeHeads(VanishedCase):
     heads = 3
 
     def test_standby_lost_its_power(self) -> None:
-        """Once it is back it knows where all chunks are, and can take the lead."""
+        """After a power loss, a standby learns all chunk locations and can become the leader."""
         leader = self.grid.leader()
         standby = next(one for one in self.grid.heads if one is not leader)
         standby.crash()

@@ -1,4 +1,4 @@
-"""Clients that do what ours never do: they harm at most themselves."""
+"""Test that clients that abuse the protocol cannot harm other clients."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class HostileCase(GridCase):
     chunk_servers = 3
 
     def check_others(self) -> None:
-        """Somebody else is served as ever."""
+        """Assert that another client can still write and read."""
         other = self.new_client("client-2", timeout_seconds=5)
         self.run_(other.write_bytes("/other", b"mine", overwrite=True))
         self.assertEqual(self.run_(other.read_bytes("/other")), b"mine")
@@ -31,15 +31,17 @@ class AgainstHeads(HostileCase):
     heads = 3
 
     def test_huge_change(self) -> None:
-        """A change that fits into no frame between heads is in no log: nothing after it would ever
-        be committed."""
+        """A change too large for a frame between heads is rejected before it is logged.
+
+        Such a log entry would block every later commit.
+        """
         huge = values_pb2.MakeFolder(path="/" + "x" * (MAX_CONTROL_BYTES - 100))
         with self.assertRaises(InvalidRequest):
             self.run_(self.client.access.session.change(huge, values_pb2.Node))
         self.check_others()
 
     def test_huge_numbers(self) -> None:
-        """They are the client's fault, and told as such."""
+        """Out-of-range numbers are rejected as invalid requests."""
         session = self.client.access.session
         for request, answer in (
             (head_pb2.ListTrash(after=2**64 - 1), head_pb2.TrashListing),
@@ -50,13 +52,13 @@ class AgainstHeads(HostileCase):
         self.check_others()
 
     def test_huge_complaint(self) -> None:
-        """What a client says of a server is told on, as far as a person would read it."""
+        """A client's oversized complaint about a server is truncated in the status."""
         complaint = head_pb2.Complain(
             server="chunk-1",
             kind=head_pb2.Complain.KIND_SLOW,
             reason="r" * (MAX_CONTROL_BYTES - 100),
         )
-        for name in ("client-3", "client-4"):  # one alone is not believed
+        for name in ("client-3", "client-4"):  # one client's complaint is not enough
             client = self.new_client(name)
             for _ in range(3):
                 self.run_(client.access.session.call(complaint, Done))
@@ -81,7 +83,9 @@ class AgainstChunkServers(HostileCase):
         )
 
     def test_all_transfers(self) -> None:
-        """One that begins all transfers it can, and sends nothing, leaves some to others."""
+        """A client that opens as many transfers as it can and sends nothing does not starve
+        others.
+        """
         links = [self.link(machine) for machine in self.grid.chunk_servers]
         small = values_pb2.ChunkRef(length=1, digest=bytes(32))
         for link in links:
@@ -96,7 +100,7 @@ class AgainstChunkServers(HostileCase):
         self.grid.advance(1)
 
     def test_endless_chunk(self) -> None:
-        """Nobody has more room kept for a chunk than any chunk needs."""
+        """A write cannot reserve more space than the maximum chunk size."""
         machine = self.grid.chunk_servers[0]
         machine.disk.capacity_bytes = 100 * MAX_CHUNK_BYTES
         link = self.link(machine)

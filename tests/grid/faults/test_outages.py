@@ -1,4 +1,4 @@
-"""What breaks, and what users see of it: nothing but a pause."""
+"""Test how failures of servers, heads and disks appear to users: usually as just a pause."""
 
 from __future__ import annotations
 
@@ -26,7 +26,9 @@ GRACE = {"collection_grace_seconds": 5, "trash_seconds": 0}
 
 class ServersFail(GridCase):
     def test_killed_during_uploads(self) -> None:
-        """Uploads go on, and end well, when a server is killed in their middle; then all heals."""
+        """Uploads succeed when a chunk server is killed midway, and their chunks are then
+        repaired.
+        """
         data = [content(6 * CHUNK, seed) for seed in range(4)]
         uploads = [
             self.begin(self.client.write_bytes(f"/f{number}", one))
@@ -42,7 +44,7 @@ class ServersFail(GridCase):
         self.until_healthy(30)
 
     def test_killed_during_downloads(self) -> None:
-        """Downloads go on at other replicas when a server is killed in their middle."""
+        """A download fails over to other replicas when chunk servers are killed midway."""
         data = content(20 * CHUNK)
         self.put("/f", data)
         download = self.begin(self.client.read_bytes("/f"))
@@ -53,7 +55,7 @@ class ServersFail(GridCase):
         self.assertEqual(self.grid.wait(download), data)
 
     def test_stalled_during_an_upload(self) -> None:
-        """A server that is cut off without a word is given up after some seconds."""
+        """An upload abandons a silently partitioned chunk server after a timeout and succeeds."""
         data = content(6 * CHUNK)
         upload = self.begin(self.client.write_bytes("/f", data))
         self.grid.advance(0.004)
@@ -62,7 +64,9 @@ class ServersFail(GridCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_begun_on_a_hanging_disk(self) -> None:
-        """A chunk that was given up while a disk hung is not being written there for ever."""
+        """Chunk writes that were abandoned while a disk hung are released when the disk
+        recovers.
+        """
         machine = self.grid.machine("chunk-1")
         machine.hang_disk()
         other = self.new_client("client-2", timeout_seconds=2)
@@ -78,7 +82,7 @@ class ServersFail(GridCase):
         self.assertEqual(machine.node._store.writers, 0)
 
     def test_slow_links(self) -> None:
-        """Slow, jittery links that split the bytes anyhow change nothing but the time."""
+        """Data arrives intact over slow, jittery links that fragment the byte stream."""
         for one in self.grid.chunk_servers:
             for pair in (("client-1", one.name), (one.name, "client-1")):
                 weather = self.grid.network.weather(*pair)
@@ -90,7 +94,7 @@ class ServersFail(GridCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_dead_server_is_replaced(self) -> None:
-        """What a dead server held is made anew elsewhere, by itself."""
+        """The chunks of a dead server are automatically re-replicated to other servers."""
         for number in range(20):
             self.put(f"/f{number}", content(1000, number))
         self.grid.machine("chunk-1").kill()
@@ -104,7 +108,7 @@ class ServersFail(GridCase):
         return [one.server for one in self.manifest(path).chunks[0].replicas if one.state == good]
 
     def test_two_dead_of_five(self) -> None:
-        """Two servers killed at once cost nothing; full redundancy comes back by itself."""
+        """Killing two servers at once loses no data, and full redundancy returns automatically."""
         data = [content(2 * CHUNK, number) for number in range(8)]
         for number, one in enumerate(data):
             self.put(f"/f{number}", one)
@@ -116,7 +120,7 @@ class ServersFail(GridCase):
         self.until_healthy(40)
 
     def test_server_returns(self) -> None:
-        """A server that comes back with its data counts again."""
+        """The replicas of a server that restarts with its data count as good again."""
         self.put("/f", content(1000))
         name = self.holders("/f")[0]
         self.grid.machine(name).kill()
@@ -127,7 +131,7 @@ class ServersFail(GridCase):
         self.assertEqual(self.status().chunks.healthy, 1)
 
     def test_power_loss_of_every_machine(self) -> None:
-        """An acknowledged file survives the loss of power of all machines at once."""
+        """An acknowledged file survives a simultaneous power loss on all machines."""
         data = content(3 * CHUNK)
         self.put("/f", data)
         for machine in (self.grid.head, *self.grid.chunk_servers):
@@ -137,7 +141,7 @@ class ServersFail(GridCase):
         self.until_healthy(30)
 
     def test_too_few_servers(self) -> None:
-        """With fewer servers than min_replicas a write fails with the reason; reads go on."""
+        """With fewer servers than min_replicas, writes fail with the reason and reads succeed."""
         self.put("/f", b"x", replication=5)
         for number in (1, 2, 3, 4):
             self.grid.machine(f"chunk-{number}").kill()
@@ -151,7 +155,7 @@ class ServersFail(GridCase):
 
 class HeadFails(GridCase):
     def test_restart(self) -> None:
-        """A head that is killed and started again goes on where it was; clients see a pause."""
+        """A killed head resumes from its state after a restart; clients only see a pause."""
         self.put("/f", b"before")
         self.grid.head.kill()
         reading = self.begin(self.client.read_bytes("/f"))
@@ -164,7 +168,9 @@ class HeadFails(GridCase):
         self.assertEqual(self.status().epoch, 2)
 
     def test_lost_data(self) -> None:
-        """A lone head whose data is gone refuses to start, rather than make an empty grid (R1)."""
+        """A single head that lost its data refuses to start instead of creating an empty grid
+        (R1).
+        """
         self.grid.head.crash()
         self.grid.head.disk.wipe()
         with self.assertRaises(InvalidRequest) as caught:
@@ -172,18 +178,20 @@ class HeadFails(GridCase):
         self.assertIn("the data folder holds no grid", str(caught.exception))
 
     def test_lost_reply(self) -> None:
-        """A change whose reply was lost is not applied twice, and not reported as failed."""
+        """A change whose reply was lost is neither applied twice nor reported as failed."""
         self.run_(self.client.mkdir("/a"))
         for number in range(10):
             renaming = self.begin(self.client.mkdir(f"/a/{number}"))
-            self.grid.advance(0.0003)  # it is on its way, or applied, or answered
+            self.grid.advance(0.0003)  # the request is in flight, applied or answered
             self.grid.network.cut("head-1", "client-1", both_ways=False)
             self.grid.advance(6)
             self.grid.network.mend("head-1", "client-1", both_ways=False)
             self.grid.wait(renaming)
 
     def test_unreachable(self) -> None:
-        """Without a head, a read is unavailable and a change that was sent is unknown, in time."""
+        """Without a head, a read times out as unavailable, and a change as unavailable or
+        unknown.
+        """
         hurried = self.new_client("client-2", timeout_seconds=4)
         self.run_(hurried.mkdir("/a"))
         self.grid.network.isolate("head-1")
@@ -197,12 +205,12 @@ class HeadFails(GridCase):
         self.run_(hurried.close())
 
     def test_unknown_is_not_missing(self) -> None:
-        """A head that just started calls no chunk missing before the servers had their time."""
+        """A new head reports no missing chunks until the chunk servers have had time to report."""
         self.put("/f", content(1000))
         for machine in (self.grid.head, *self.grid.chunk_servers):
             machine.kill()
         self.grid.wait(self.grid.head.start())
-        self.grid.advance(2)  # it leads again only when what it may have granted has ended (R5)
+        self.grid.advance(2)  # it leads only after any lease it granted has expired (R5)
         status = self.status()
         self.assertEqual((status.chunks.missing, status.chunks.under_replicated), (0, 0))
         self.assertIn("until all chunk servers have reported", status.warnings[0])
@@ -212,12 +220,14 @@ class HeadFails(GridCase):
 
 class Damage(GridCase):
     def test_flipped_bits(self) -> None:
-        """A read is right although a replica is not; the replica is set aside and healed."""
+        """Reads return correct data despite corrupt replicas, which are quarantined and
+        repaired.
+        """
         data = content(2 * CHUNK)
         self.put("/f", data)
         for server in self.holders("/f")[:2]:
             self.flip("/f", server)
-        for _ in range(10):  # until each replica was tried
+        for _ in range(10):  # until every replica has been tried
             self.assertEqual(self.read("/f"), data)
         self.grid.advance(10)
         self.until_healthy(20)
@@ -229,7 +239,7 @@ class Damage(GridCase):
         self.assertEqual(len(quarantined), 2)
 
     def test_no_good_replica(self) -> None:
-        """Where every replica is damaged, no byte of them is delivered."""
+        """A read fails with an integrity error if every replica is corrupt."""
         self.put("/f", content(CHUNK))
         for server in self.holders("/f"):
             self.flip("/f", server)
@@ -245,8 +255,10 @@ class OthersAreDown(GridCase):
     chunk_servers = 3
 
     def test_not_lost(self) -> None:
-        """Where the one replica that can be reached is damaged, and the others are on servers that
-        are down, that is said, and nothing is called lost."""
+        """A chunk whose only reachable replica is corrupt is reported as unavailable, not lost.
+
+        The error names the servers that are down.
+        """
         data = content(CHUNK)
         self.put("/f", data)
         self.flip("/f", "chunk-1")
@@ -265,17 +277,17 @@ class OthersAreDown(GridCase):
 
 class FullDisks(GridCase):
     def test_one_full_disk(self) -> None:
-        """A server whose disk fills up in the middle of a write is left out."""
+        """A write skips a server whose disk fills up midway."""
         self.grid.machine("chunk-2").disk.fail_next("pwrite", errno.ENOSPC, times=1000)
         data = content(6 * CHUNK)
         self.put("/f", data)
         self.assertEqual(self.read("/f"), data)
 
     def test_all_full(self) -> None:
-        """Where no server has room, a write says so, and removing makes room again."""
+        """If all servers are full, a write fails with NoSpace and files can still be removed."""
         self.put("/f", content(4 * CHUNK))
         for machine in self.grid.chunk_servers:
-            machine.disk.capacity_bytes = 262 * 1024 * 1024  # of which 256 MiB are held back
+            machine.disk.capacity_bytes = 262 * 1024 * 1024  # of which 256 MiB are reserved
         self.grid.advance(2)
         hurried = self.new_client("client-2", timeout_seconds=5)
         with self.assertRaises(NoSpace):
@@ -286,7 +298,7 @@ class FullDisks(GridCase):
         self.run_(self.client.remove("/f", now=True))
 
     def test_no_inodes(self) -> None:
-        """A disk that takes no more files has no room, and says why: a write fails at once."""
+        """Disks without free inodes count as full: writes fail at once, and the status says why."""
         for machine in self.grid.chunk_servers:
             machine.disk.has_inodes = False
         self.grid.advance(3)
@@ -299,7 +311,7 @@ class FullDisks(GridCase):
         self.assertIn("inodes", " ".join(status["because"]))
 
     def test_read_only(self) -> None:
-        """Disks that became read-only are not full; whoever writes is told what is wrong."""
+        """A write to read-only disks reports the real cause, not a lack of space."""
         for machine in self.grid.chunk_servers:
             machine.disk.fail_next("create", errno.EROFS, times=100_000)
         hurried = self.new_client("client-2", timeout_seconds=8)
@@ -313,7 +325,7 @@ class FullDisks(GridCase):
         self.put("/f", content(CHUNK))
 
     def test_some_full_others_read_only(self) -> None:
-        """Nothing can be written where those that have room take nothing, and status says so."""
+        """The status shows that writes are impossible if too many servers are full or read-only."""
         self.assertTrue(self.run_(self.client.status())["takes_writes"])
         full, *others = self.grid.chunk_servers
         for machine in others[1:]:
@@ -326,8 +338,7 @@ class FullDisks(GridCase):
         self.assertFalse(self.run_(self.client.status())["takes_writes"])
 
     def test_quota(self) -> None:
-        """Disks that say that they have room, and take nothing: the next write fails at once, until
-        the quota is raised."""
+        """Once disks with free space hit a quota, writes fail at once until the quota is raised."""
         for machine in self.grid.chunk_servers:
             machine.disk.quota_bytes = CHUNK
         hurried = self.new_client("client-2", timeout_seconds=5)
@@ -359,7 +370,7 @@ class Collection(GridCase):
     settings = GRACE
 
     def test_removed(self) -> None:
-        """The chunks of a removed file go from the servers, after the grace and not before."""
+        """The chunks of a removed file are garbage collected after the grace period, not before."""
         self.put("/f", content(3 * CHUNK))
         self.put("/kept", content(CHUNK, seed=2))
         self.run_(self.client.remove("/f"))
@@ -370,7 +381,7 @@ class Collection(GridCase):
         self.assertEqual(self.read("/kept"), content(CHUNK, seed=2))
 
     def test_interrupted_upload(self) -> None:
-        """An upload that was cancelled leaves nothing to see, and its space is given back."""
+        """A cancelled upload leaves no file, and its chunks are garbage collected."""
         other = self.new_client("client-2")
         upload = self.begin(other.write_bytes("/f", content(40 * CHUNK)))
         self.grid.advance(0.03)
@@ -388,10 +399,10 @@ class Collection(GridCase):
             self.assertEqual(machine.disk.names("/data/tmp"), [])
 
     def test_running_upload_is_kept(self) -> None:
-        """Chunks of an upload that is under way are not collected, however long it takes."""
+        """The chunks of an upload in progress are not garbage collected, however long it takes."""
 
         class Slow(io.RawIOBase):
-            """Gives a chunk each time that it is allowed to."""
+            """A source that yields one chunk at a time."""
 
         writer = self.run_(self.client.open_write("/f"))
         data = content(4 * CHUNK)
@@ -402,7 +413,7 @@ class Collection(GridCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_dead_client(self) -> None:
-        """What a client uploaded that died is collected once its session has expired."""
+        """The chunks uploaded by a dead client are garbage collected once its session expires."""
         runtime, identity = self.grid.client_runtime("client-9")
         from filegrid.client.grid import GridClient
         from filegrid.simulation.machine.process import ProcessClock
@@ -421,7 +432,7 @@ class Collection(GridCase):
         upload.addErrback(lambda _: None)
 
     def test_collection_spares_shared_chunks(self) -> None:
-        """A chunk that an append took over stays when the version before it goes."""
+        """A chunk shared with an appended version survives the collection of the old version."""
         self.put("/f", content(2 * CHUNK))
         self.run_(self.client.append("/f", b"more"))
         self.grid.advance(20)
@@ -430,7 +441,7 @@ class Collection(GridCase):
 
 class LocalFiles(GridCase):
     def test_destination_stays_whole(self) -> None:
-        """A download that fails leaves the old local file as it was, and nothing beside it."""
+        """A failed download leaves the existing local file intact and no temporary file behind."""
         self.put("/f", content(CHUNK))
         folder = Path(self.mktemp())
         folder.mkdir()
@@ -445,7 +456,7 @@ class LocalFiles(GridCase):
         self.assertEqual((folder / "f").read_bytes(), b"old")
 
     def test_cannot_write(self) -> None:
-        """A destination that cannot be written is an error that names it."""
+        """The error for an unwritable destination names its path."""
         self.put("/f", b"x")
         with self.assertRaises(OSError) as raised:
             self.run_(self.client.get("/f", Path(self.mktemp()) / "missing" / "f"))

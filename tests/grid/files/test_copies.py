@@ -1,4 +1,4 @@
-"""Copies that share chunks, joined files, and changes under a condition, in a whole grid."""
+"""Test server-side copies, concatenation and conditional changes on a simulated grid."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.grid.case import CHUNK, GridCase, content
 class CopyCase(GridCase):
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # let the heads agree on a feature level
 
 
 class Copies(CopyCase):
@@ -34,7 +34,9 @@ class Copies(CopyCase):
         return self.run_(self.client.copy(source, target, **choices))  # type: ignore[arg-type]
 
     def test_no_byte_moves(self) -> None:
-        """A copy is the same file on the same chunks, and outlives its source."""
+        """A copy shares the chunks and attributes of its source, and survives the source's
+        removal.
+        """
         data = content(3 * CHUNK + 5)
         self.put("/f", data, content_type="a/b", metadata={"k": "v"})
         stored = self.all_stored()
@@ -48,7 +50,7 @@ class Copies(CopyCase):
         self.assertEqual(self.copy("/g", "/h", metadata={}).content_type, "")
 
     def test_refused(self) -> None:
-        """A copy takes the place of nothing unasked, and of no folder."""
+        """A copy overwrites a file only on request, and rejects folders and missing paths."""
         self.put("/f", b"1")
         self.put("/g", b"2")
         self.run_(self.client.mkdir("/d"))
@@ -68,7 +70,9 @@ class Copies(CopyCase):
         self.assertEqual((self.read("/f"), self.read("/g")), (b"1", b"1"))
 
     def test_folder(self) -> None:
-        """A folder is copied with all that is in it; its files share their chunks."""
+        """A recursive copy includes the whole folder, and its files share chunks with the
+        source.
+        """
         self.run_(self.client.mkdir("/a/b/empty", parents=True))
         names = [f"/a/{number}" for number in range(70)] + ["/a/b/f"]
         for name in names:
@@ -91,7 +95,7 @@ class Copies(CopyCase):
                 self.copy("/a", target, recursive=True, overwrite=True)
 
     def test_wants_more_replicas(self) -> None:
-        """A copy has the replicas that its folder asks for, soon after."""
+        """A copy soon gets the number of replicas that its folder's policy requires."""
         operator = self.new_client("operator-1", role=Role.OPERATOR)
         self.run_(self.client.mkdir("/safe"))
         self.run_(operator.set_policy("/safe", replication=5))
@@ -104,7 +108,9 @@ class Copies(CopyCase):
 
 class Joined(CopyCase):
     def join(self, *lengths: int, chunk_bytes: int = CHUNK) -> tuple[int, Stat]:
-        """Join files of these lengths; how many bytes were stored for it."""
+        """Join files of the given lengths; return the number of new chunks and the result's
+        stat.
+        """
         parts = [content(length, seed=number) for number, length in enumerate(lengths)]
         names = [f"/part-{number}" for number in range(len(parts))]
         for name, part in zip(names, parts, strict=True):
@@ -121,11 +127,11 @@ class Joined(CopyCase):
         await writer.publish()
 
     def test_whole_chunks(self) -> None:
-        """Parts of one length, the last one shorter, are joined without storing anything."""
+        """Joining parts that end on chunk boundaries, except for the last, stores no new chunks."""
         for lengths in (
             (CHUNK, CHUNK, 5),
             (2 * CHUNK, 0, CHUNK, 3 * CHUNK + 1),
-            (CHUNK + 65536, CHUNK + 65536, 65536),  # chunks of their own length
+            (CHUNK + 65536, CHUNK + 65536, 65536),  # the chunk size equals the part size
             (7,),
             (0, 0),
             (5, 0),
@@ -135,14 +141,16 @@ class Joined(CopyCase):
             self.assertEqual(self.join(*lengths, chunk_bytes=chunk_bytes)[0], 0, lengths)
 
     def test_odd_lengths(self) -> None:
-        """What is behind an odd place is written anew, and no more."""
+        """Joining rewrites only the data that follows the first unaligned boundary."""
         stored, joined = self.join(CHUNK, 2 * CHUNK, 10, CHUNK, 3)
         self.assertEqual((stored, joined.chunk_count), (2, 5))
         stored, joined = self.join(10, CHUNK)
         self.assertEqual((stored, joined.chunk_count), (2, 2))
 
     def test_source_replaced(self) -> None:
-        """Where a part is replaced while others are written anew, nothing is made of them."""
+        """A join fails and creates no file if a source is replaced while data is being
+        rewritten.
+        """
         pour = Concatenation._copy_data
 
         async def replace_then_pour(
@@ -158,7 +166,7 @@ class Joined(CopyCase):
             self.read("/whole")
 
     def test_refused(self) -> None:
-        """What is no file is named."""
+        """A join rejects an empty list, and names any source that is missing or a folder."""
         self.put("/f", b"1")
         self.run_(self.client.mkdir("/d"))
         for sources, kind in ((["/f", "/no"], NoSuchPath), (["/f", "/d"], IsAFolder)):
@@ -169,7 +177,7 @@ class Joined(CopyCase):
             self.run_(self.client.join([], "/whole"))
 
     def test_known_already(self) -> None:
-        """What a listing has is taken as well; where it is a link, the file that it leads to."""
+        """A join accepts entries from a listing, and follows symbolic links among them."""
         self.put("/f", b"1")
         link = FileWriter(
             context=self.client.access,
@@ -185,7 +193,7 @@ class Joined(CopyCase):
         self.assertEqual(self.read("/whole"), b"11")
 
     def test_log_that_grows(self) -> None:
-        """Files that were appended to, and so have chunks in parts, are joined like others."""
+        """Appended files, whose chunks consist of extents, can be joined like any other."""
         data = content(3 * CHUNK)
         for name in ("/one", "/two"):
             for start in range(0, len(data), CHUNK // 2):
@@ -198,7 +206,9 @@ class Redundancy(CopyCase):
     settings = {"trash_seconds": 0}
 
     def test_fewer_replicas_are_left(self) -> None:
-        """Once the file that wanted more is gone, its copy has no more replicas than it wants."""
+        """Surplus replicas of a shared chunk are dropped once the file that needed them is
+        removed.
+        """
         self.put("/a", content(CHUNK), replication=5)
         self.run_(self.client.copy("/a", "/b", replication=2))
         self.assertEqual(len(self.holders("/b")), 5)
@@ -209,7 +219,7 @@ class Redundancy(CopyCase):
 
 class Conditions(CopyCase):
     def test_version(self) -> None:
-        """A change that names a version is made to that version, or not at all."""
+        """A conditional change applies only if the file has the given version."""
         client = self.client
         first = self.run_(client.write_bytes("/f", b"1")).version
         second = self.run_(client.write_bytes("/f", b"2", if_version=first)).version
@@ -235,7 +245,7 @@ class Conditions(CopyCase):
         self.run_(client.remove("/f", if_version=second))
 
     def test_no_version(self) -> None:
-        """What no file can have is not taken for having no condition."""
+        """The impossible version 0 is rejected, not treated as an unconditional change."""
         self.put("/f", b"1")
         with self.assertRaises(InvalidRequest):
             self.run_(self.client.remove("/f", if_version=0))
@@ -243,7 +253,7 @@ class Conditions(CopyCase):
 
 class ForAKey(GridCase):
     def test_level(self) -> None:
-        """What the heads know is found out for a key as for everybody, also where it is new."""
+        """A session that acts for an access key also discovers a newly raised feature level."""
         opened = self.run_(self.client.access.session.opened())
         self.assertLess(opened.log_level, Level.RIGHTS)
         self.grid.advance(2)
@@ -253,14 +263,14 @@ class ForAKey(GridCase):
 
 class Metadata(CopyCase):
     def test_any_text(self) -> None:
-        """Any Unicode comes back as it was said."""
+        """Arbitrary Unicode in metadata is returned unchanged."""
         metadata = {"\u00e9": "e\u0301", " ": "\U0001f5c4 \u200f\u05d0", "K": "", "k": "="}
         self.put("/f", b"", metadata=metadata, content_type="a/b; c=\u00fc")
         stat = self.run_(self.client.stat("/f"))
         self.assertEqual((stat.metadata, stat.content_type), (metadata, "a/b; c=\u00fc"))
 
     def test_refused_early(self) -> None:
-        """What cannot be kept is refused before a byte is sent."""
+        """Invalid metadata is rejected before any data is uploaded."""
         stored = self.all_stored()
         for metadata in (
             {"k": "a\r\nb: c"},
@@ -276,7 +286,7 @@ class Metadata(CopyCase):
         self.assertEqual(self.all_stored(), stored)
 
     def test_md5(self) -> None:
-        """Who has seen all bytes may say their MD5 with the last of them."""
+        """A writer can supply an MD5 when it publishes a file, and copies keep that MD5."""
 
         async def upload() -> Stat:
             writer = await self.client.open_write("/f", content_type="a/b")

@@ -1,4 +1,4 @@
-"""Large files where the way between racks is long."""
+"""Test the throughput of large files over high-latency links between racks."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from tests.grid.case import GridCase, content
 MIB = 1024 * 1024
 
 FAR_SECONDS = 0.01
-"""One way; so it is 20 ms there and back."""
+"""The one-way latency between racks; a round trip takes 20 ms."""
 
 CHUNKS = 12
 
 
 class Far(GridCase):
-    """Each connection has 100 Mbit/s, so that a chunk takes a third of a second."""
+    """A grid with 100 Mbit/s per connection, so that a chunk takes a third of a second."""
 
     chunk_servers = 6
     settings = {"chunk_bytes": 4 * MIB}
@@ -42,7 +42,7 @@ class Far(GridCase):
                 weather.latency_seconds = seconds
 
     def seconds(self, path: str) -> tuple[float, float]:
-        """What it takes to write a file, and to read it."""
+        """Return the seconds taken to write a file and to read it."""
         data = content(4 * MIB) * CHUNKS
         begun = self.grid.clock.seconds()
         self.run_(self.near.write_bytes(path, data))
@@ -51,7 +51,7 @@ class Far(GridCase):
         return written - begun, self.grid.clock.seconds() - written
 
     def test_large_file(self) -> None:
-        """Enough is in flight: each chunk waits for some round trips, while others go on."""
+        """Latency barely slows a large transfer, because enough chunks are in flight at once."""
         self.set_way(0.0002)
         near = self.seconds("/near")
         self.set_way(FAR_SECONDS)

@@ -1,4 +1,4 @@
-"""Files go in and come back, of every size and under every name."""
+"""Test writing and reading files of various sizes and names."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.grid.case import CHUNK, GridCase, content
 
 class Sizes(GridCase):
     def test_sizes(self) -> None:
-        """Files of 0 bytes, one chunk, one byte more or less, and several chunks come back."""
+        """Files of 0 bytes, about one chunk and several chunks are read back unchanged."""
         for size in (0, 1, 65536, CHUNK - 1, CHUNK, CHUNK + 1, 5 * CHUNK + 12345):
             data = content(size, seed=size)
             self.put(f"/f{size}", data)
@@ -34,7 +34,7 @@ class Sizes(GridCase):
             self.assertEqual((stat.size, stat.digest), (size, digest.hex()))
 
     def test_ranges(self) -> None:
-        """Any range comes back, across blocks and chunks, and ends with the file."""
+        """Range reads work across block and chunk boundaries, and stop at the end of the file."""
         data = content(2 * CHUNK + 1000)
         self.put("/f", data)
         for offset, length in (
@@ -50,13 +50,15 @@ class Sizes(GridCase):
             self.assertEqual(read, data[offset : offset + length], (offset, length))
 
     def test_stream(self) -> None:
-        """A stream of unknown length is stored whole."""
+        """A stream of unknown length is stored completely."""
         data = content(3 * CHUNK + 17)
         self.run_(self.client.put(io.BytesIO(data), "/s"))
         self.assertEqual(self.read("/s"), data)
 
     def test_stream_with_a_gap(self) -> None:
-        """Where a write failed nothing is published, whatever its caller makes of that."""
+        """After a failed write, a stream cannot be published, even if the caller ignores the
+        error.
+        """
 
         def append(payload: SpooledPayload, data: object) -> None:
             raise DiskFailed("cannot keep a chunk")
@@ -75,7 +77,7 @@ class Sizes(GridCase):
             self.run_(self.client.stat("/s"))
 
     def test_append(self) -> None:
-        """Appending goes on where the file ends; its digest is that of the whole."""
+        """Appends extend a file, and its digest covers the whole content."""
         parts = [content(size, seed=size) for size in (10, CHUNK, 2 * CHUNK - 5, 1)]
         for part in parts:
             self.run_(self.client.append("/log", part))
@@ -85,7 +87,7 @@ class Sizes(GridCase):
         self.assertEqual(self.run_(self.client.stat("/log")).digest, digest.hex())
 
     def test_append_makes_whole(self) -> None:
-        """A full chunk does not stay in parts, however few replicas its file wants."""
+        """The extents of a full chunk are merged, whatever the file's replication factor."""
         self.grid.advance(3)
         for replication in (1, 3):
             path = f"/{replication}"
@@ -96,7 +98,7 @@ class Sizes(GridCase):
             self.assertEqual((len(chunk.parts), len(chunk.replicas)), (0, replication))
 
     def test_three_replicas_in_two_racks_at_least(self) -> None:
-        """Every chunk lies on three servers, in at least two racks."""
+        """Every chunk is stored on three servers in at least two racks."""
         self.put("/f", content(4 * CHUNK))
         racks = {one.name: one.settings.node.rack for one in self.grid.chunk_servers}
         for index in range(4):
@@ -105,7 +107,7 @@ class Sizes(GridCase):
             self.assertGreaterEqual(len({racks[name] for name in holders}), 2)
 
     def test_replication_of_a_file(self) -> None:
-        """A file has as many replicas as were asked for."""
+        """A file gets the requested number of replicas."""
         self.put("/one", content(100), replication=1)
         self.put("/five", content(100), replication=5)
         self.assertEqual(len(self.holders("/one")), 1)
@@ -116,7 +118,7 @@ class WithoutTrash(GridCase):
     settings = {"trash_seconds": 0}
 
     def test_append_makes_whole_later(self) -> None:
-        """Nor where its file has another version before it has its turn."""
+        """Extents are merged even if the file gets a new version while the merge is pending."""
         store = ExtentMerger._assemble
 
         async def slow(wholes: ExtentMerger, *args: Any) -> Any:
@@ -131,14 +133,14 @@ class WithoutTrash(GridCase):
         self.run_(self.client.append("/second", b"more"))
         self.grid.advance(15)
         request = Manifest(content_id=self.run_(self.client.stat("/second")).content_id)
-        request.knows_parts = True  # or it would be made whole for whoever asks
+        request.knows_parts = True  # otherwise this request would itself trigger a merge
         page = self.run_(self.client.access.session.call(request, ManifestPage))
         self.assertEqual(len(page.chunks[0].parts), 0)
 
 
 class Names(GridCase):
     def test_any_utf_8(self) -> None:
-        """Any UTF-8 is a name; NFC and NFD spellings are two files."""
+        """Any UTF-8 string is a valid name; NFC and NFD spellings are different files."""
         names = ["/\u00e9", "/e\u0301", "/ ", "/\n", "/...", "/\U0001f5c4", "/" + "x" * 255]
         for number, name in enumerate(names):
             self.put(name, bytes([number]))
@@ -146,14 +148,14 @@ class Names(GridCase):
             self.assertEqual(self.read(name), bytes([number]))
 
     def test_refused_paths(self) -> None:
-        """Relative paths, empty names, dots, NUL and too long ones are refused by name."""
+        """Relative or overlong paths, empty names, dot names and NUL raise InvalidPath."""
         long = "/" + "/".join(["x" * 200] * 21)
         for path in ("a", "", "//a", "/a//b", "/a/../b", "/.", "/a\0b", "/" + "x" * 256, long):
             with self.assertRaises(InvalidPath):
                 self.put(path, b"")
 
     def test_put_over_a_file(self) -> None:
-        """An existing file is replaced only on purpose, and keeps its contents otherwise."""
+        """An existing file is replaced only if overwrite is set."""
         self.put("/f", b"old")
         with self.assertRaises(AlreadyExists):
             self.put("/f", b"new")
@@ -162,7 +164,7 @@ class Names(GridCase):
         self.assertEqual(self.read("/f"), b"new")
 
     def test_folders(self) -> None:
-        """Folders are made, listed, renamed with all that is in them, and removed."""
+        """Folders can be created, listed, renamed with their contents, and removed."""
         client = self.client
         self.run_(client.mkdir("/a/b/c", parents=True))
         self.put("/a/b/f", b"1")
@@ -184,7 +186,7 @@ class Names(GridCase):
         self.assertEqual(self.listed("/"), ["/a"])
 
     def test_long_listing(self) -> None:
-        """A folder of several pages is listed whole, in the order of the names."""
+        """A listing of several pages is complete and sorted by name."""
         for number in range(30):
             self.put(f"/f{number:02}", b"")
         from filegrid.client import namespace
@@ -195,7 +197,7 @@ class Names(GridCase):
         async def first() -> str:
             listing = self.client.listdir("/")
             stat = await anext(listing)
-            await listing.aclose()  # the page that was asked for meanwhile is not missed
+            await listing.aclose()  # discarding the prefetched page is harmless
             return stat.path
 
         self.assertEqual(self.run_(first()), "/f00")
@@ -207,7 +209,7 @@ class Names(GridCase):
         return self.run_(names())
 
     def test_keys(self) -> None:
-        """Files are listed below any prefix, in the order of whole paths, or by groups."""
+        """Keys can be listed under any prefix, sorted by full path or grouped by a delimiter."""
         self.run_(self.client.mkdir("/b/a/empty", parents=True))
         for path in ("/b/a/f", "/b/a-b", "/b/a0"):
             self.put(path, b"")

@@ -1,4 +1,4 @@
-"""Short contents come with their names, and are on chunk servers soon after."""
+"""Test inline data, which is committed with the metadata and later flushed to chunk servers."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def _wait(answer: Deferred[OpenedFile]) -> OpenedFile:
 
 
 class InlineCase(GridCase):
-    """Files up to 1,000 bytes."""
+    """A grid that stores files of up to 1,000 bytes inline."""
 
     heads = 3
     settings = {
@@ -67,13 +67,15 @@ class InlineCase(GridCase):
         return registers.inline_contents, registers.inline_bytes
 
     def held(self) -> int:
-        """Chunks on all chunk servers."""
+        """Return the total number of replicas on all chunk servers."""
         return sum(len(self.stored_chunks(one)) for one in self.grid.chunk_servers)
 
 
 class Settles(InlineCase):
     def test_settles(self) -> None:
-        """It is read at once, without a chunk server; soon all its replicas are there."""
+        """An inline file is readable at once without a chunk server, and is soon fully
+        replicated.
+        """
         self.put("/a", b"short")
         self.assertEqual((self.waiting(), self.held()), ((1, 5), 0))
         self.assertEqual(self.read("/a"), b"short")
@@ -84,7 +86,7 @@ class Settles(InlineCase):
         self.assertEqual(len(self.holders("/a")), 3)
 
     def test_all_ways_in(self) -> None:
-        """Whole files, streams, appends and copies: each is there before and after it settles."""
+        """Written, streamed, appended and copied files are readable before and after the flush."""
         self.put("/bytes", b"bytes")
         self.run_(self.client.put(io.BytesIO(b"stream"), "/stream"))
         self.put("/appended", b"one")
@@ -106,7 +108,7 @@ class Settles(InlineCase):
         self.assertEqual({path: self.read(path) for path in wanted}, wanted)
 
     def test_listed(self) -> None:
-        """Whoever reads a whole folder has its short files with the listing."""
+        """A content listing includes the data of inline files."""
         for number in range(5):
             self.put(f"/f{number}", b"%d" % number)
         contents, _ = self.run_(self.client.list_contents("/"))
@@ -115,7 +117,7 @@ class Settles(InlineCase):
         self.assertEqual(self.held(), 0)
 
     def test_hot(self) -> None:
-        """What is written, or read again and again, comes with the answer to who opens it."""
+        """Recently written or repeatedly read inline data is returned in the reply to an open."""
         self.put("/a", b"short")
         self.run_(self.client.copy("/a", "/cold"))
         self.grid.advance(SETTLED_SECONDS)
@@ -126,8 +128,7 @@ class Settles(InlineCase):
         self.assertEqual(self.read("/cold"), b"short")
 
     def test_parts(self) -> None:
-        """Whoever opens a file, alone or with others, hears whether appends may leave parts: as
-        long as a chunk server is there that can put them together."""
+        """Single and batched opens allow extents only while a chunk server is up to merge them."""
         lookups = self.client.access.lookups
 
         def told() -> list[bool]:
@@ -151,7 +152,7 @@ class Settles(InlineCase):
         return bool(opened.page.chunks[0].data)
 
     def test_removed(self) -> None:
-        """What was removed or replaced before it settled leaves nothing."""
+        """Inline files that are removed or replaced before the flush leave no chunks behind."""
         self.put("/a", b"first")
         self.put("/a", b"second", overwrite=True)
         self.put("/b", b"gone")
@@ -162,14 +163,14 @@ class Settles(InlineCase):
         self.assertEqual(self.read("/a"), b"second")
 
     def test_first_release(self) -> None:
-        """A client that does not know of it is told to wait, and finds replicas."""
+        """A client that predates inline data waits for the flush and then gets replicas."""
         self.put("/a", b"short")
         page = self.manifest("/a")
         self.assertEqual(len(page.chunks[0].replicas), 3)
         self.assertEqual(page.chunks[0].data, b"")
 
     def test_head_lost(self) -> None:
-        """The leader dies before it could pass them on: the next one does."""
+        """If the leader dies before flushing inline data, the next leader flushes it."""
         for number in range(20):
             self.put(f"/f{number}", b"%d" % number)
         leader = self.grid.leader()
@@ -182,7 +183,9 @@ class Settles(InlineCase):
                          [b"%d" % number for number in range(20)])  # fmt: skip
 
     def test_damaged(self) -> None:
-        """A leader whose state has other bytes than came ends, and the next one passes them on."""
+        """A leader whose stored inline data is corrupt stops, and the next leader flushes the
+        data.
+        """
         self.put("/a", b"short")
         damaged = self.grid.leader()
         assert damaged is not None and isinstance(damaged.node, Head)
@@ -196,8 +199,9 @@ class Settles(InlineCase):
         self.assertEqual((self.waiting(), self.read("/a")), ((0, 0), b"short"))
 
     def test_idle(self) -> None:
-        """An idle leader does not look for them all the time; what comes then settles, and what was
-        there when all heads began anew."""
+        """An idle leader rarely scans for inline data, but still flushes it, also after a
+        restart.
+        """
         looks, look = list[float](), flusher.InlineFlusher._reload_backlog
 
         def note(one: flusher.InlineFlusher) -> None:
@@ -219,7 +223,9 @@ class Settles(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 6))
 
     def test_chunk_server_lost(self) -> None:
-        """They settle on servers that are there, and stay with their names where too few are."""
+        """Inline data stays readable while too few chunk servers are up, and is flushed
+        afterwards.
+        """
         self.put("/a", b"first")
         for machine in self.grid.chunk_servers[:3]:
             machine.kill()
@@ -232,7 +238,7 @@ class Settles(InlineCase):
         self.assertEqual(len(self.holders("/a")), 3)
 
     def test_no_server_takes_it(self) -> None:
-        """Then whoever checks the grid is not kept waiting for replicas."""
+        """Inspection and fsck do not wait for replicas of inline data that cannot be flushed."""
         self.put("/a", b"short")
         for machine in self.grid.chunk_servers[:4]:
             machine.kill()
@@ -247,12 +253,12 @@ class Settles(InlineCase):
 
 class Around(InlineCase):
     def test_many_replicas(self) -> None:
-        """A file that wants more replicas than there are heads goes to chunk servers at once."""
+        """A file that needs more replicas than there are heads goes directly to chunk servers."""
         self.put("/a", b"four", replication=4)
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 4))
 
     def test_policy(self) -> None:
-        """So does one whose folder wants them."""
+        """A file is not stored inline if its folder requires more replicas than there are heads."""
         operator = self.new_client("operator-1", role=Role.OPERATOR)
         self.addCleanup(lambda: self.run_(operator.close()))
         self.run_(operator.mkdir("/four"))
@@ -261,7 +267,9 @@ class Around(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 4))
 
     def test_full(self) -> None:
-        """Heads that have enough to pass on take no more, and nobody waits for that."""
+        """When the flush backlog is full, new files go directly to chunk servers without
+        waiting.
+        """
         self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         self.put("/b", b"123456")
@@ -269,7 +277,9 @@ class Around(InlineCase):
         self.assertEqual(self.read("/b"), b"123456")
 
     def noted(self) -> list[int]:
-        """The lengths of the contents that heads are sent from now on."""
+        """Return a list that records the length of all inline data sent to the heads from now
+        on.
+        """
         asked, admit = list[int](), flusher.InlineFlusher.admit
 
         def note(one: flusher.InlineFlusher, length: int) -> int:
@@ -281,7 +291,10 @@ class Around(InlineCase):
         return asked
 
     def test_policy_known(self) -> None:
-        """The heads are not sent contents of such a folder again, nor does that slow others."""
+        """A client stops sending inline data for a folder whose policy rules it out.
+
+        Other folders are not affected.
+        """
         operator = self.new_client("operator-1", role=Role.OPERATOR)
         self.addCleanup(lambda: self.run_(operator.close()))
         self.run_(operator.mkdir("/four/below", parents=True))
@@ -307,7 +320,7 @@ class Around(InlineCase):
         self.assertEqual(asked[4:], [6] * 9)
 
     def test_enough(self) -> None:
-        """They are not sent contents again and again that they have to refuse."""
+        """A client pauses sending inline data after the heads have refused it."""
         asked = self.noted()
         self.patch(flusher, "MAX_BACKLOG_BYTES", 0)
         for path in ("/a", "/b", "/c"):
@@ -319,15 +332,16 @@ class Around(InlineCase):
         self.assertEqual(self.waiting(), (1, 5))
 
     def test_very_many(self) -> None:
-        """Also the shortest ones take memory, and are not taken in without end."""
+        """The flush backlog is also limited by file count, since even tiny files use memory."""
         self.patch(flusher, "MAX_BACKLOG_FILES", 2)
         for path in ("/a", "/b", "/c"):
             self.put(path, b"1")
         self.assertEqual((self.waiting(), self.held()), ((2, 2), 3))
 
     def test_copied(self) -> None:
-        """Nor do copies pile up there: where there are enough, the next one waits until the file is
-        on chunk servers, and shares its chunk."""
+        """When the backlog is full, a copy waits for its source's flush and then shares its
+        chunk.
+        """
         self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         for number in range(5):
@@ -337,7 +351,7 @@ class Around(InlineCase):
         self.assertEqual([self.read(f"/{number}") for number in range(5)], [b"123456"] * 5)
 
     def test_refused(self) -> None:
-        """Contents that a client should not have sent: nothing comes of them."""
+        """Inline data that does not match the declared size is rejected and not stored."""
         session = self.run_(self.client.access.session.opened())
         wrong = values_pb2.Publish(
             path="/a", content_id=session.begin_upload(), size=3, chunk_bytes=65536, data=b"four"
@@ -347,7 +361,7 @@ class Around(InlineCase):
         self.assertEqual(self.waiting(), (0, 0))
 
     def test_much_said(self) -> None:
-        """With whatever its owner says of it, a chunk of it can be stored."""
+        """An inline file with the maximum amount of metadata can still be flushed."""
         said = {"k": "v" * 8191}
         self.run_(self.client.write_bytes("/a", b"short", metadata=said))
         self.grid.advance(SETTLED_SECONDS)
@@ -355,7 +369,9 @@ class Around(InlineCase):
         self.assertEqual(self.run_(self.client.stat("/a")).metadata, said)
 
     def test_servers_full(self) -> None:
-        """What chunk servers have no room for is refused, and does not pile up at the heads."""
+        """Inline data is refused when the chunk servers are full, so it cannot pile up on the
+        heads.
+        """
         for machine in self.grid.chunk_servers:
             machine.disk.capacity_bytes = 1
         self.grid.advance(3)
@@ -363,7 +379,7 @@ class Around(InlineCase):
         self.assertEqual(self.waiting(), (0, 0))
 
     def test_heads_nearly_full(self) -> None:
-        """Names still fit on their disks, and contents go to chunk servers at once."""
+        """Heads that are low on space still accept metadata, and data goes to the chunk servers."""
         for machine in self.grid.heads:
             machine.disk.capacity_bytes = 2 * disk_space.RESERVE_BYTES
         self.grid.advance(3)
@@ -371,17 +387,19 @@ class Around(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))
 
     def test_standby_full(self) -> None:
-        """One that is short of room does not end for contents that others could take."""
+        """When a standby is low on space, new data goes to chunk servers so that it keeps
+        running.
+        """
         standby = next(one for one in self.grid.heads if one is not self.grid.leader())
         standby.disk.capacity_bytes = disk_space.RESERVE_BYTES
         self.grid.advance(3)
-        self.put("/a", b"short")  # it says so with its answer
+        self.put("/a", b"short")  # the standby reports its low space in its reply
         self.grid.advance(SETTLED_SECONDS)
         self.put("/b", b"short")
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 6))
 
     def test_answer_lost(self) -> None:
-        """Who asks again gets the answer, also from heads that take no more contents."""
+        """A retried publish gets the original reply, even if the heads now refuse inline data."""
         session = self.client.access.session
         opened, retry_budget = self.run_(session.opened()), session.retry_budget()
         once, publish = opened.once(), self.publication(opened, b"data")
@@ -391,7 +409,9 @@ class Around(InlineCase):
         self.assertEqual(again, made)
 
     def test_said_again(self) -> None:
-        """The answer to a change that was made before says nothing of what came with it now."""
+        """Inline data sent with a duplicate request is ignored and cannot replace another
+        file's.
+        """
         self.put("/a", b"good")
         session = self.client.access.session
         opened, retry_budget = self.run_(session.opened()), session.retry_budget()
@@ -406,7 +426,7 @@ class Around(InlineCase):
         self.assertEqual(self.read("/cold"), b"good")
 
     def test_same_id(self) -> None:
-        """Whoever uses the id of a content again that is gone, others read what is there now."""
+        """If the content id of a removed file is reused, reads return the new data."""
         session = self.client.access.session
         opened, retry_budget = self.run_(session.opened()), session.retry_budget()
         publish = self.publication(opened, b"old")
@@ -419,7 +439,7 @@ class Around(InlineCase):
         self.assertEqual(self.read("/b"), b"new")
 
     def test_other_bytes(self) -> None:
-        """Contents that are not as they were announced get into no log."""
+        """Inline data that does not match its declared digest or size never reaches the log."""
         session, leader = self.client.access.session, self.grid.leading()
         assert leader is not None
         opened, logged = self.run_(session.opened()), leader._log.last_index
@@ -441,7 +461,7 @@ class Around(InlineCase):
 
 
 class Folders(InlineCase):
-    """Short files of a folder go with their names, many in one request, and come back so."""
+    """Folder uploads and downloads, which transfer many inline files per request."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -483,7 +503,9 @@ class Folders(InlineCase):
         return {path.name: path.read_bytes() for path in target.iterdir()}
 
     def test_there_and_back(self) -> None:
-        """Each has its own outcome: one that is there already, and another, stays."""
+        """Each file of a batch has its own outcome: a conflicting file fails and the rest
+        succeed.
+        """
         self.run_(self.client.mkdir("/d"))
         self.put("/d/f03", b"other")
         self.upload()
@@ -497,7 +519,7 @@ class Folders(InlineCase):
         self.assertEqual(self.download(), self.files | {"f03": b"other"})
 
     def test_enough(self) -> None:
-        """What the heads have no room for goes to chunk servers, and nothing is missing."""
+        """Files that do not fit in the flush backlog go to chunk servers, and none is lost."""
         self.patch(flusher, "MAX_BACKLOG_BYTES", 200)
         self.upload()
         self.assertEqual(self.failed, [])
@@ -506,26 +528,28 @@ class Folders(InlineCase):
         self.assertEqual(self.download(), self.files)
 
     def opened_as(self, data: bytes) -> Content:
-        """The file /a, as if a head had given these contents."""
+        """Open the file /a as if the head had returned the given inline data."""
         self.put("/a", b"short")
         opened = self.run_(_wait(self.client.access.lookups.open("/a")))
         opened.page.chunks[0].data = data
         return Content(self.client.access, Stat.from_wire(opened.node), opened.page)
 
     def test_all_along(self) -> None:
-        """A file whose contents came along has chunks all the same, for whoever asks for them."""
+        """A file that is opened with inline data still exposes its chunks through its manifest."""
         found = self.opened_as(b"short")
         self.assertEqual(found.given, b"short")
         self.assertEqual(self.run_(found.manifest.placed(0)).data, b"short")
 
     def test_wrong_bytes(self) -> None:
-        """Contents that came along and are not what the digest says are not taken for the file."""
+        """Inline data that does not match the digest is discarded, and the read returns correct
+        data.
+        """
         found = self.opened_as(b"wrong")
         self.assertIsNone(found.given)
         self.assertEqual(self.run_(found.pread(0, 9)), b"short")
 
     def test_wrong_length(self) -> None:
-        """Nor are those that are too short: whoever reads is told that the head is wrong."""
+        """Inline data of the wrong length is discarded, and the read raises MalformedFrame."""
         found = self.opened_as(b"sho")
         self.assertIsNone(found.given)
         self.assertRaises(MalformedFrame, self.run_, found.pread(0, 9))
@@ -535,7 +559,9 @@ class Appended(InlineCase):
     settings = {**InlineCase.settings, "trash_seconds": 3600}
 
     def test_trash(self) -> None:
-        """What appends replace is a part of what is there, and not kept in the trash."""
+        """Versions replaced by appends are not trashed, since the new version contains their
+        data.
+        """
         self.put("/a", b"one")
         for _ in range(3):
             self.run_(self.client.append("/a", b"two"))
@@ -550,7 +576,7 @@ class Few(InlineCase):
     chunk_servers = 3
 
     def refuse(self, count: int) -> list[str]:
-        """So many servers take nothing from heads; what is sent to the others is noted."""
+        """Make ``count`` servers refuse writes from heads; return a log of writes to the others."""
         store, sent = write_batch.store_batch, list[str]()
         refusing = {one.name for one in self.grid.chunk_servers[:count]}
 
@@ -564,14 +590,18 @@ class Few(InlineCase):
         return sent
 
     def test_one_takes_nothing(self) -> None:
-        """What one server does not take from heads settles on the others, and repair goes on."""
+        """If one server refuses a flush, the others take it, and repair adds the missing
+        replica.
+        """
         self.refuse(1)
         self.put("/a", b"short")
         self.grid.advance(20)
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))
 
     def test_most_take_nothing(self) -> None:
-        """The last one is not filled with what never settles, also where somebody waits for it."""
+        """Failing flushes do not flood the one working server, even while a client waits for
+        them.
+        """
         sent = self.refuse(2)
         self.put("/a", b"short")
         hurried = self.new_client("client-2", timeout_seconds=20)
@@ -587,6 +617,8 @@ class Alone(InlineCase):
     heads = 1
 
     def test_one_head(self) -> None:
-        """With one head there is no second disk: chunk servers have it first."""
+        """A grid with a single head stores nothing inline, because the data would be on one
+        disk.
+        """
         self.put("/a", b"short")
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))

@@ -1,4 +1,4 @@
-"""Lists whose paths are so long that they fit into no frame together."""
+"""Test lists whose paths are too long to fit in a single frame."""
 
 from __future__ import annotations
 
@@ -21,9 +21,8 @@ async def listed(source: AsyncIterator[T]) -> list[T]:
 
 class RealLengths(GridCase):
     def test_a_thousand(self) -> None:
-        """More files than a page has, each with the longest path that can be made, are listed, also
-        from the trash."""
-        self.grid.advance(2)  # the heads agree on what they know
+        """More than a page of files with maximum-length paths can be listed, also in the trash."""
+        self.grid.advance(2)  # let the heads agree on a feature level
         above = "".join(f"/{'d' * 255}" for _ in range(15))
         self.run_(self.client.mkdir(above, parents=True))
         length = MAX_PATH_BYTES - len(above) - 1
@@ -39,15 +38,15 @@ class RealLengths(GridCase):
 
 
 class Cut(GridCase):
-    """With little room the same lists come in many answers."""
+    """Lists that a low size limit splits over many replies."""
 
     chunk_servers = 3
 
     def test_all_there(self) -> None:
-        """Nothing is left out, and nothing told twice."""
+        """A list that is split over many replies contains every entry exactly once."""
         self.patch(frame_limit, "MAX_LIST_BYTES", 100)
         self.patch(forecast, "PATH_BYTES_PER_ANSWER", 10)
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # let the heads agree on a feature level
         operator = self.new_client("operator", role=Role.OPERATOR)
         paths = [f"/folder-{number}" for number in range(7)]
         for path in paths:
