@@ -1,4 +1,4 @@
-"""The blocking face over a simulated grid: waiting lets simulated time pass."""
+"""The blocking API over a simulated grid. A blocking call advances simulated time."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ T = TypeVar("T")
 
 
 class SimulatedRunner:
-    """:class:`filegrid.client.core.runner.Runner`."""
+    """A :class:`filegrid.client.core.runner.Runner` that runs work on a simulated grid."""
 
     def __init__(self, grid: SimulatedGrid) -> None:
         self._grid = grid
@@ -30,7 +30,10 @@ class SimulatedRunner:
 
 
 class BlockingCase(GridCase):
-    """:ivar blocking: the grid as ordinary programs see it."""
+    """Base class for tests of the blocking API.
+
+    :ivar blocking: the blocking client of the simulated grid.
+    """
 
     def setUp(self) -> None:
         super().setUp()

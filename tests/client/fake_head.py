@@ -1,4 +1,4 @@
-"""A head that answers what it is told to, on a simulated network."""
+"""A fake head that gives scripted responses on a simulated network."""
 
 from __future__ import annotations
 
@@ -28,11 +28,13 @@ GRID_ID = "simulated"
 LEASE_SECONDS = 60
 
 Answering = Callable[[Message], Message | None]
-"""Raises a GridError, or returns the answer, or None for none at all."""
+"""A scripted handler. It returns the response, raises a GridError, or returns None to never
+respond.
+"""
 
 
 class World:
-    """A clock, a network, and what a client is made of."""
+    """A simulated clock and network, and a factory for runtimes that use them."""
 
     def __init__(self) -> None:
         self.clock = Clock()
@@ -54,9 +56,9 @@ class World:
 
 
 class ScriptedHead:
-    """Answers sessions by itself, and the rest as `script` says, by the request's name.
+    """A fake head that handles sessions itself and looks up other requests by name in `script`.
 
-    :ivar calls: what it was asked, in order.
+    :ivar calls: the calls received, in order.
     """
 
     def __init__(self, world: World, name: str) -> None:
@@ -104,7 +106,7 @@ class ScriptedHead:
         return answer
 
     def _change_many(self, request: Message) -> Message | None:
-        """Each as if it had come alone, also in :attr:`calls`."""
+        """Handle each change of a batch as a separate call, and record it in :attr:`calls`."""
         assert isinstance(request, head_pb2.ChangeMany)
         answer = head_pb2.Changed()
         for one in request.changes:

@@ -22,14 +22,14 @@ def policy(path: str, **said: int) -> FolderPolicy:
 
 class Capacities(SynchronousTestCase):
     def test_replicas(self) -> None:
-        """Each byte takes the room of all its replicas, as many as the nearest folder says."""
+        """Capacity is divided by the replication factor of the nearest folder that sets one."""
         policies = [policy("/a", replication=2), policy("/a/b", replication=1), policy("/ab")]
         self.assertEqual(capacity_of("/", 3, SERVERS, policies), (2000, 700, None, None))
         self.assertEqual(capacity_of("/a/c", 3, SERVERS, policies)[:2], (3000, 1050))
         self.assertEqual(capacity_of("/a/b", 3, SERVERS, policies)[:2], (6000, 2100))
 
     def test_quotas(self) -> None:
-        """The one that leaves the least room is the truth; one that is passed leaves none."""
+        """The quota that leaves the least free space applies, and an exceeded quota leaves none."""
         policies = [
             policy("/a", quota_bytes=1000, used_bytes=900, quota_files=10, used_files=4),
             policy("/a/b", quota_bytes=5000, used_bytes=0, quota_files=100, used_files=99),

@@ -1,4 +1,4 @@
-"""What is asked for together: batches, and what becomes of those that fail."""
+"""Tests for request batching when batches fail."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from filegrid.net.tasks import Tasks
 
 class Failing(SynchronousTestCase):
     def test_thousands(self) -> None:
-        """Where each batch fails at once, as on a link that is down, all are answered."""
+        """Thousands of requests all get an error if every batch fails immediately."""
 
         async def carry(batch: Sequence[PendingRequest[None]]) -> None:
             raise Unavailable("the link is down")

@@ -1,4 +1,4 @@
-"""How long a client goes on trying."""
+"""Tests for the client's retry budget."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class PatienceTests(SynchronousTestCase):
         return Deferred.fromCoroutine(self.patience.pause(at_least_seconds))
 
     def test_pauses(self) -> None:
-        """Pauses grow to a bound, and end with the time."""
+        """Pauses between retries are capped, and retries stop when the budget is spent."""
         for _ in range(400):
             pause = self.pause()
             self.world.advance(MAX_PAUSE_SECONDS)
@@ -29,7 +29,7 @@ class PatienceTests(SynchronousTestCase):
         self.assertTrue(9 < self.world.clock.seconds() < 11)
 
     def test_at_least(self) -> None:
-        """A pause is as long as the peer asked for."""
+        """A pause lasts as long as the peer requested."""
         pause = self.pause(3)
         self.world.advance(2.9)
         self.assertNoResult(pause)
@@ -37,7 +37,7 @@ class PatienceTests(SynchronousTestCase):
         self.assertTrue(self.successResultOf(pause))
 
     def test_renewed(self) -> None:
-        """Whatever moves gives the whole time again."""
+        """Renewing the budget restores the full timeout."""
         self.world.advance(9)
         self.patience.renew()
         self.assertGreater(self.patience.left_seconds, 9.9)

@@ -1,4 +1,4 @@
-"""A bounded number of coroutines at a time, and none of them left behind."""
+"""Tests for the window that limits concurrent coroutines and cancels them on failure."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class WindowTests(SynchronousTestCase):
                 await window.add(self.work())
 
     def test_limit(self) -> None:
-        """The next piece of work begins only when one before it has ended."""
+        """When the window is full, the next task starts only after an earlier one has finished."""
         running = Deferred.fromCoroutine(self.add_three())
         self.assertEqual(len(self.gates), 2)
         self.gates[1].callback(None)
@@ -40,14 +40,18 @@ class WindowTests(SynchronousTestCase):
         self.assertIsNone(self.successResultOf(running))
 
     def test_first_error(self) -> None:
-        """The first error cancels the rest, is raised, and what waited is never begun."""
+        """The first error is raised, cancels the running tasks and keeps queued ones from
+        starting.
+        """
         running = Deferred.fromCoroutine(self.add_three())
         self.gates[0].errback(KeyError("first"))
         self.failureResultOf(running, KeyError)
         self.assertEqual((len(self.gates), self.cancelled), (2, 1))
 
     def test_error_of_the_body(self) -> None:
-        """Where the body fails, what it began is cancelled before the error is seen."""
+        """If the body of the ``async with`` fails, its tasks are cancelled before the error is
+        raised.
+        """
 
         async def body() -> None:
             async with self.window as window:
@@ -58,14 +62,14 @@ class WindowTests(SynchronousTestCase):
         self.assertEqual(self.cancelled, 1)
 
     def test_cancelled_from_outside(self) -> None:
-        """Whoever cancels the whole cancels all its parts, also while it waits for room."""
+        """Cancelling the caller while it waits for a free slot cancels all of its tasks."""
         running = Deferred.fromCoroutine(self.add_three())
         running.cancel()
         self.failureResultOf(running, CancelledError)
         self.assertEqual(self.cancelled, 2)
 
     def test_cancelled_while_joining(self) -> None:
-        """Cancelling the wait for the last ones cancels them."""
+        """Cancelling the caller while it waits for the last tasks cancels them."""
 
         async def body() -> None:
             async with self.window as window:
@@ -77,7 +81,7 @@ class WindowTests(SynchronousTestCase):
         self.assertEqual(self.cancelled, 1)
 
     def test_late_add(self) -> None:
-        """After an error nothing more is begun."""
+        """No task starts after an error."""
 
         async def add() -> None:
             await self.window.add(self.work())

@@ -17,7 +17,9 @@ _place = st.integers(0, MOST)
 
 class AgainstASet(SynchronousTestCase):
     @given(st.lists(st.tuples(st.booleans(), _place, _place), max_size=12), _place, _place)
-    def test_same(self, changes: list[tuple[bool, int, int]], start: int, end: int) -> None:
+    def test_matches_a_set_of_offsets(
+        self, changes: list[tuple[bool, int, int]], start: int, end: int
+    ) -> None:
         """The ranges hold exactly the offsets that were added and not cut, and are merged."""
         held, places = ByteRanges(), set[int]()
         for is_added, first, last in changes:

@@ -1,4 +1,4 @@
-"""What a mount needs of this machine, where that has little, or more than one of it."""
+"""Tests for the mount's local dependencies: a temporary folder and libfuse."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from filegrid.client.edit.scratch import Scratch
 
 class Machines(SynchronousTestCase):
     def test_no_folder(self) -> None:
-        """Where nothing can be written to, what waits for the grid does so in memory."""
+        """Without a writable temporary folder, pending writes are kept in memory."""
 
         def gettempdir() -> str:
             raise FileNotFoundError(2, "No usable temporary directory found")
@@ -28,7 +28,7 @@ class Machines(SynchronousTestCase):
         self.assertEqual(scratch.read(4999, 9), b"\0\0b")
 
     def test_libfuse(self) -> None:
-        """No other release of libfuse is taken, whatever else is there."""
+        """Only libfuse 3 is loaded, even if other versions are installed."""
         found = importlib.util.find_spec("mfusepy")
         if found is None or found.loader is None:
             raise SkipTest("mfusepy is not installed")

@@ -1,4 +1,4 @@
-"""Local files: seen to change under an upload, appearing whole or not at all after a download."""
+"""Tests for local files: change detection during uploads, and atomic downloads."""
 
 from __future__ import annotations
 
@@ -50,8 +50,10 @@ class FolderCase(SynchronousTestCase):
 
 class Ticks(FolderCase):
     def test_same_time(self) -> None:
-        """A file that is changed again within one tick of the clock keeps its time. It is read once
-        that is over, so that whatever comes later shows."""
+        """A recently modified file is read only after the current clock tick has ended.
+
+        A second write within the same tick would leave the modification time unchanged.
+        """
         for read in (open_source, lambda path: read_small([path])[0]):
             self.file.write_bytes(b"first")
             at_ns = self.file.stat().st_mtime_ns
@@ -75,15 +77,16 @@ class LocalSourceTests(FolderCase):
         return source
 
     def test_read(self) -> None:
-        """Any part can be read, as often as needed."""
+        """Any range can be read, and read again."""
         source = self.source(b"0123456789")
         self.assertEqual(source.read(3, 4), b"3456")
         self.assertEqual(source.read(0, 10), b"0123456789")
         source.check_whole()
 
     def test_pipe_instead(self) -> None:
-        """What was a file when its folder was listed, and is a pipe now, is neither waited for nor
-        read: its bytes are for somebody else."""
+        """A file that was replaced by a pipe after the listing is reported as changed, without
+        blocking or consuming the pipe's data.
+        """
         os.mkfifo(self.file)
         both = os.open(self.file, os.O_RDWR)
         self.addCleanup(os.close, both)
@@ -93,20 +96,22 @@ class LocalSourceTests(FolderCase):
         self.assertEqual(os.read(both, 10), b"theirs")
 
     def test_rewritten(self) -> None:
-        """A file that was written to is not read any further."""
+        """Reading a file that has been rewritten raises SourceChanged."""
         source = self.source(b"0123456789")
         self.file.write_bytes(b"9876543210")
         os.utime(self.file, ns=(0, 0))
         self.assertRaises(SourceChanged, source.read, 0, 5)
 
     def test_truncated(self) -> None:
-        """A file that lost its end is not uploaded."""
+        """Reading a file that has been truncated raises SourceChanged."""
         source = self.source(b"0123456789")
         os.truncate(self.file, 5)
         self.assertRaises(SourceChanged, source.read, 0, 10)
 
     def test_appended(self) -> None:
-        """A file that grew goes on being read, as it was, and that is known in the end."""
+        """A file that grows can still be read at its original size, and the final check reports the
+        growth.
+        """
         source = self.source(b"0123456789")
         self.assertFalse(source.check_whole())
         with open(self.file, "ab") as file:
@@ -115,7 +120,7 @@ class LocalSourceTests(FolderCase):
         self.assertTrue(source.check_whole())
 
     def test_replaced(self) -> None:
-        """A path that names another file now is noticed."""
+        """The final check fails if the path now refers to another file."""
         source = self.source(b"0123456789")
         other = self.folder / "other"
         other.write_bytes(b"0123456789")
@@ -123,7 +128,9 @@ class LocalSourceTests(FolderCase):
         self.assertRaises(SourceChanged, source.check_whole)
 
     def test_kinds(self) -> None:
-        """A small file comes at once, a large one in parts, a pipe as a stream, a folder not."""
+        """A small file is loaded whole, a large one is read in ranges, a special file is streamed,
+        and a folder is rejected.
+        """
         self.file.write_bytes(b"small")
         small = open_source(self.file)
         assert isinstance(small, LoadedFile)
@@ -139,7 +146,7 @@ class LocalSourceTests(FolderCase):
         self.assertIn("missing", str(caught.exception))
         with self.assertRaises(NotAFolder):
             open_source(self.file / "below")
-        endless = open_source(Path("/proc/self/status"))  # which says that it is empty
+        endless = open_source(Path("/proc/self/status"))  # reports a size of 0
         assert not isinstance(endless, (LoadedFile, LocalSource))
         self.assertIn(b"Name:", endless.read(100))
         endless.close()
@@ -153,7 +160,7 @@ class LocalTargetTests(FolderCase):
         return LocalTarget(self.file, overwrite=overwrite, token="12345678")
 
     def test_publish(self) -> None:
-        """The file appears when it is published, with the mode that files are made with."""
+        """The file appears only when it is published, with the default mode under the umask."""
         target = self.target()
         target.write([b"world"], 5)
         target.write([b"hello"], 0)
@@ -166,7 +173,7 @@ class LocalTargetTests(FolderCase):
         self.assertEqual(stat.S_IMODE(self.file.stat().st_mode), 0o666 & ~umask)
 
     def test_discard(self) -> None:
-        """Given up, nothing is left, and the old file is as it was."""
+        """Discarding a download leaves no temporary file and keeps the old file."""
         self.file.write_bytes(b"old")
         target = self.target(overwrite=True)
         target.write([b"new"], 0)
@@ -175,7 +182,9 @@ class LocalTargetTests(FolderCase):
         self.assertEqual((self.names(), self.file.read_bytes()), (["file"], b"old"))
 
     def test_no_permissions(self) -> None:
-        """A file system that takes no permission bits says so, and nothing is left there."""
+        """If the file system rejects chmod, NotPermitted is raised and no file or descriptor is
+        leaked.
+        """
         refused = PermissionError(errno.EPERM, os.strerror(errno.EPERM))
         opened = len([*Path("/proc/self/fd").iterdir()])
         with mock.patch.object(os, "fchmod", side_effect=refused):
@@ -186,7 +195,7 @@ class LocalTargetTests(FolderCase):
         self.assertEqual(self.names(), [])
 
     def test_overwrite(self) -> None:
-        """An existing file is replaced only where that was asked for."""
+        """An existing file is replaced only with ``overwrite``."""
         self.file.write_bytes(b"old")
         self.file.chmod(0o640)
         self.assertRaises(AlreadyExists, self.target)
@@ -194,10 +203,10 @@ class LocalTargetTests(FolderCase):
         target.write([b"new"], 0)
         target.publish()
         self.assertEqual((self.names(), self.file.read_bytes()), (["file"], b"new"))
-        self.assertEqual(stat.S_IMODE(self.file.stat().st_mode), 0o640)  # for no other eyes
+        self.assertEqual(stat.S_IMODE(self.file.stat().st_mode), 0o640)  # not made more readable
 
     def test_taken_meanwhile(self) -> None:
-        """A file that came meanwhile is not replaced either."""
+        """A file created during the download is not replaced."""
         target = self.target()
         self.file.write_bytes(b"other")
         self.assertRaises(AlreadyExists, target.publish)
@@ -205,7 +214,7 @@ class LocalTargetTests(FolderCase):
         self.assertEqual((self.names(), self.file.read_bytes()), (["file"], b"other"))
 
     def test_link(self) -> None:
-        """What a symbolic link leads to is replaced, and the link stays."""
+        """Overwriting a symbolic link replaces its target and keeps the link."""
         real = self.folder / "real"
         real.write_bytes(b"old")
         self.file.symlink_to("real")
@@ -215,14 +224,14 @@ class LocalTargetTests(FolderCase):
         self.assertEqual((real.read_bytes(), self.file.is_symlink()), (b"new", True))
 
     def test_long_name(self) -> None:
-        """A name as long as the file system takes can be downloaded."""
+        """A file whose name has the maximum length can be downloaded."""
         self.file = self.folder / ("\u00e9" * 127)
         target = self.target()
         target.publish()
         self.assertTrue(self.file.exists())
 
     def test_link_in_the_way(self) -> None:
-        """A link that is not to be followed is replaced, and what it leads to stays."""
+        """With ``is_exact``, the symbolic link itself is replaced and its target is unchanged."""
         real = self.folder / "real"
         real.write_bytes(b"old")
         self.file.symlink_to("real")
@@ -241,7 +250,7 @@ class LocalTargetTests(FolderCase):
         self.assertRaises(IsAFolder, self.target, overwrite=True)
 
     def test_device(self) -> None:
-        """What is there and is no file is written to, not replaced."""
+        """An existing device is written to, not replaced."""
         device = open_target(Path("/dev/null"), overwrite=False, token="0")
         assert not isinstance(device, LocalTarget)
         device.close()
@@ -252,7 +261,7 @@ class SmallFilesTests(FolderCase):
         return SmallFile(path, data, overwrite, "12345678")
 
     def test_together(self) -> None:
-        """Each appears whole, also in different folders; no other name is left."""
+        """A batch creates complete files, across several folders, and leaves no temporary files."""
         below = self.folder / "below"
         below.mkdir()
         paths = [self.folder / "a", below / "b", self.folder / "c"]
@@ -264,7 +273,9 @@ class SmallFilesTests(FolderCase):
         )
 
     def test_failures(self) -> None:
-        """What cannot be made says why, leaves nothing behind, and keeps no other from it."""
+        """A file that cannot be created gets its own error, leaves nothing behind and does not
+        affect the rest of the batch.
+        """
         self.file.write_bytes(b"old")
         wanted = [
             self.file_at(self.file),
@@ -277,14 +288,14 @@ class SmallFilesTests(FolderCase):
         self.assertEqual((self.names(), self.file.read_bytes()), (["file", "made"], b"old"))
 
     def test_pipe(self) -> None:
-        """A pipe that nobody reads does not hold up what is made with it."""
+        """A pipe without a reader does not block the rest of the batch."""
         os.mkfifo(self.file)
         made = write_small([self.file_at(self.file), self.file_at(self.folder / "made")])
         self.assertEqual(made, [False, True])
         self.assertEqual(self.names(), ["file", "made"])
 
     def test_full_disk(self) -> None:
-        """One whose bytes cannot be written leaves nothing behind."""
+        """A write to a full disk gives NoSpace and leaves no file behind."""
         error = OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
         with mock.patch("filegrid.client.local.target.pwrite_all", side_effect=error):
             (outcome,) = write_small([self.file_at(self.file)])
@@ -292,7 +303,9 @@ class SmallFilesTests(FolderCase):
         self.assertEqual(self.names(), [])
 
     def test_synced(self) -> None:
-        """All are durable before any has its name, and each folder is synced once, after that."""
+        """All files are synced before any is linked into place, and then each folder is synced
+        once.
+        """
         done: list[str] = []
 
         def note(what: str, call: Callable[..., None]) -> Callable[..., None]:

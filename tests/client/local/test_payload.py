@@ -1,4 +1,4 @@
-"""Chunks that wait to be sent."""
+"""Tests for the buffers that hold chunk data until it is sent."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from filegrid.errors import Busy
 
 class PayloadTests(SynchronousTestCase):
     def test_bytes(self) -> None:
-        """Bytes in memory are cut without being copied."""
+        """An in-memory payload is sliced without copying."""
         data = b"0123456789"
         payload = BytesPayload(memoryview(data)[2:])
         self.assertEqual((payload.length, bytes(payload.read(1, 3))), (8, b"345"))
@@ -31,14 +31,16 @@ class PayloadTests(SynchronousTestCase):
         self.patch(tempfile, "TemporaryFile", lambda **_: gettempdir())
 
     def test_no_folder(self) -> None:
-        """Where nothing can be written to, what waits does so in memory."""
+        """Without a writable temporary folder, a payload is kept in memory."""
         self.without_folder()
         payload = SpooledPayload()
         payload.append(bytes(SPOOL_BYTES) + b"ab")
         self.assertEqual(payload.read(SPOOL_BYTES, 4), b"ab")
 
-    def test_no_folder_for_many(self) -> None:
-        """There, too, uploads of strangers have an end, and give back what they had."""
+    def test_memory_fallback_is_bounded(self) -> None:
+        """Without a temporary folder, a bounded spool limits memory use, and a released payload
+        frees its share.
+        """
         self.without_folder()
         self.patch(payload_module, "MEMORY_FALLBACK_BYTES", 3 * SPOOL_BYTES)
         spool = Spool()
@@ -52,7 +54,7 @@ class PayloadTests(SynchronousTestCase):
         self.assertEqual(second.read(2 * SPOOL_BYTES - 1, 5), b"\0")
 
     def test_spooled(self) -> None:
-        """What came piece by piece can be read anywhere, again and again, however long it is."""
+        """Appended data can be read repeatedly at any offset, even after it has spilled to disk."""
         payload = SpooledPayload()
         self.addCleanup(payload.release)
         payload.append(b"ab")
@@ -65,8 +67,9 @@ class PayloadTests(SynchronousTestCase):
             self.assertEqual(payload.read(1, 4), b"bcd\0")
 
     def test_several_pipelines(self) -> None:
-        """Each reads in a thread of its own; between finding its place and reading there, no other
-        can look for another one."""
+        """The seek and the read happen under one lock, because each pipeline reads in its own
+        thread.
+        """
         payload = SpooledPayload()
         self.addCleanup(payload.release)
         payload.append(bytes(SPOOL_BYTES) + b"ab")
@@ -82,9 +85,10 @@ class PayloadTests(SynchronousTestCase):
         self.assertEqual(alone, [True, True])
         self.assertFalse(payload._reading.locked())
 
-    def test_lent_memory(self) -> None:
-        """What programs send in parts stays in memory while half of that is free, and gives its
-        room back."""
+    def test_memory_budget(self) -> None:
+        """A large payload stays in memory while half of the budget is free, and returns its share
+        when released.
+        """
         spool = Spool()
         spool.bound(6 * SPOOL_BYTES)
         payloads = [SpooledPayload(spool) for _ in range(2)]
@@ -98,7 +102,7 @@ class PayloadTests(SynchronousTestCase):
         self.assertTrue(spool.lend(0, 3 * SPOOL_BYTES))
 
     def test_many_short(self) -> None:
-        """However many come at once, their memory has an end: the others go to files."""
+        """Small payloads spill to disk once the memory budget is used up."""
         spool = Spool()
         spool.bound(3 * SPOOL_BYTES)
         payloads = [SpooledPayload(spool) for _ in range(5)]
@@ -108,8 +112,9 @@ class PayloadTests(SynchronousTestCase):
         self.assertEqual([one.in_memory for one in payloads], [True] * 3 + [False] * 2)
 
     def test_bounded_files(self) -> None:
-        """Uploads of strangers never fill the disk: who comes too late is told to try again, and
-        there is room as soon as another one has ended."""
+        """A bounded spool raises Busy rather than fill the disk, and accepts data again once
+        another upload has ended.
+        """
         usage = SimpleNamespace(free=5 * SPOOL_BYTES)
         self.patch(shutil, "disk_usage", lambda _: usage)
         spool = Spool()

@@ -1,4 +1,4 @@
-"""Reading: one version, verified, whatever happens to the servers that hold it."""
+"""Tests that reads return verified data of a single version, despite chunk server failures."""
 
 from __future__ import annotations
 
@@ -36,13 +36,13 @@ class Reading(GridCase):
         return self.run_(opened.pread(offset, length))
 
     def test_random_reads(self) -> None:
-        """Any range of a file comes back as it was written."""
+        """Any range of a file reads back as it was written."""
         data = content(3 * CHUNK + 1234)
         self.put("/f", data)
         opened = self.open("/f")
 
         async def read_on(offset: int, length: int) -> bytes:
-            """As pread, in short pieces."""
+            """Read a range through a reader with a small read-ahead."""
             reader, pieces = opened.reader(offset, length, ahead_bytes=4 * 65536), []
             while more := await reader.batch():
                 pieces += more
@@ -58,14 +58,14 @@ class Reading(GridCase):
         check()
 
     def test_negative(self) -> None:
-        """A negative offset or length is a mistake of the program."""
+        """A negative offset or length raises ValueError."""
         self.put("/f", b"x")
         for offset, length in ((-1, 1), (0, -1)):
             with self.assertRaises(ValueError):
                 self.pread(self.open("/f"), offset, length)
 
     def test_one_version(self) -> None:
-        """An open file stays the version that it was, also when its path is another file (R19)."""
+        """An open file keeps reading the same version after its path is overwritten (R19)."""
         old = content(CHUNK)
         self.put("/f", old)
         opened = self.open("/f")
@@ -73,7 +73,7 @@ class Reading(GridCase):
         self.assertEqual(self.pread(opened, 0, CHUNK), old)
 
     def test_collected(self) -> None:
-        """When the version has been removed for good, reading it says so by name (R19)."""
+        """Reading a version that has been garbage-collected raises ContentCollected (R19)."""
         self.put("/f", content(CHUNK))
         opened = self.open("/f")
         self.run_(self.client.remove("/f"))
@@ -82,7 +82,7 @@ class Reading(GridCase):
             self.pread(opened, 0, 10)
 
     def test_every_server_once(self) -> None:
-        """A damaged replica is complained of, and never read twice by one reader."""
+        """Reads succeed despite corrupt replicas, and only corrupt replicas are quarantined."""
         data = content(CHUNK)
         self.put("/f", data)
         holders = self.holders("/f")
@@ -100,7 +100,7 @@ class Reading(GridCase):
         self.assertNotIn(holders[2], quarantined)
 
     def test_damage_elsewhere(self) -> None:
-        """A reader is not held up by damage in blocks that it does not touch."""
+        """Corruption in blocks outside the requested range does not affect a read."""
         data = content(CHUNK)
         self.put("/f", data)
         for server in self.holders("/f"):
@@ -108,7 +108,7 @@ class Reading(GridCase):
         self.assertEqual(self.pread(self.open("/f"), 0, 1000), data[:1000])
 
     def test_all_corrupt(self) -> None:
-        """Where every replica is damaged the error comes at once: there is nothing to wait for."""
+        """If every replica is corrupt, the read fails without waiting for the timeout."""
         self.put("/f", content(CHUNK))
         for server in self.holders("/f"):
             self.flip("/f", server)
@@ -119,7 +119,7 @@ class Reading(GridCase):
         self.assertTrue(str(raised.exception).startswith("/f: no good replica of chunk 0"))
 
     def test_all_away(self) -> None:
-        """Where no replica can be reached, the error names the servers and why, in time."""
+        """If no replica is reachable, the read fails on time with an error that names the chunk."""
         self.put("/f", content(CHUNK))
         holders = self.holders("/f")
         for server in holders:
@@ -133,7 +133,7 @@ class Reading(GridCase):
         self.run_(client.close())
 
     def test_all_hang(self) -> None:
-        """Servers that say nothing are waited for no longer than was said, however many."""
+        """Operations respect their timeout however many servers are unresponsive."""
         for path, size in (("/small", 1000), ("/large", CHUNK)):
             self.put(path, content(size))
         for server in self.grid.chunk_servers:
@@ -150,7 +150,9 @@ class Reading(GridCase):
         self.run_(client.close())
 
     def test_one_corrupt_others_away(self) -> None:
-        """Nothing is called lost while servers that cannot be reached have it, as is said."""
+        """With one replica corrupt and the others unreachable, the error is Unavailable and names
+        the unreachable servers.
+        """
         self.put("/f", content(CHUNK))
         corrupt, *others = self.holders("/f")
         self.flip("/f", corrupt)
@@ -164,7 +166,7 @@ class Reading(GridCase):
         self.run_(client.close())
 
     def test_away_for_a_while(self) -> None:
-        """Where the servers come back in time, the caller sees a pause."""
+        """A read waits, then succeeds, if the servers restart within the timeout."""
         data = content(CHUNK)
         self.put("/f", data)
         holders = [self.grid.machine(name) for name in self.holders("/f")]
@@ -178,7 +180,7 @@ class Reading(GridCase):
         self.assertEqual(self.grid.wait(reading), data)
 
     def test_stalled(self) -> None:
-        """A replica that falls silent in the middle is left for the next one, where it stopped."""
+        """If a replica stalls during a read, the read resumes from another replica."""
         data = content(12 * CHUNK)
         self.put("/f", data)
         reading = self.begin(self.client.read_bytes("/f"))
@@ -191,7 +193,7 @@ class Reading(GridCase):
         self.assertLess(self.grid.clock.seconds() - begun, 15)
 
     def test_slow_consumer(self) -> None:
-        """A reader whose consumer rests longer than any timeout goes on where it was."""
+        """A reader resumes correctly after its consumer has paused for longer than any timeout."""
         data = content(60 * CHUNK)
         self.put("/f", data)
         chunks = self.open("/f").reader()
@@ -203,7 +205,7 @@ class Reading(GridCase):
         self.assertEqual(b"".join(got), data)
 
     def test_given_up(self) -> None:
-        """A reader that is closed in the middle leaves nothing behind that goes on."""
+        """Closing a reader midway leaves no background work running."""
         self.put("/f", content(40 * CHUNK))
         chunks = self.open("/f").reader()
         self.run_(chunks.next())
@@ -225,12 +227,12 @@ class Together(GridCase):
         self.patch(range_batches, "fetch_ranges", note)
 
     def read_many(self) -> int:
-        """Read forty ranges of one chunk at the same time; how many questions it took."""
+        """Read forty ranges of one chunk concurrently, and return the number of requests sent."""
         data = content(16 * CHUNK)
         self.put("/f", data)
         opened = self.run_(self.client.open_read("/f"))
         for _ in range(4):
-            self.run_(opened.pread(0, 10))  # from then on the digests of its blocks are known
+            self.run_(opened.pread(0, 10))  # caches the block digests
         self.asked.clear()
         starts = [number * 100_000 for number in range(40)]
         found = self.run_(gather(opened.pread(start, 50_000) for start in starts))
@@ -239,16 +241,18 @@ class Together(GridCase):
         return len(self.asked)
 
     def test_ranges(self) -> None:
-        """What is wanted of one chunk at the same time comes together."""
+        """Concurrent reads of one chunk are batched."""
         self.assertLess(self.read_many(), 25)
 
     def test_first_release(self) -> None:
-        """Its servers know of one range at a time, and are asked so."""
+        """Batched reads work with servers of the first release, which accept one range per
+        request.
+        """
         self.patch(read, "supported_level", lambda hello: Level.FIRST)
         self.read_many()
 
     def test_damaged(self) -> None:
-        """Each range is checked, and comes from a good replica."""
+        """Each range of a batch is verified and read from a good replica."""
         self.put("/f", content(16 * CHUNK))
         opened = self.run_(self.client.open_read("/f"))
         self.run_(opened.pread(0, 10))
@@ -262,7 +266,9 @@ class Leaving(GridCase):
     settings = {"chunk_bytes": 16 * CHUNK}
 
     def test_slow_disk_of_ours(self) -> None:
-        """While we take nothing a server may say nothing, and has nothing held against it."""
+        """A server is not reported as slow when the delay is caused by the client's own
+        consumer.
+        """
         data = content(16 * CHUNK)
         self.put("/f", data)
         reported: list[str] = []
@@ -275,7 +281,7 @@ class Leaving(GridCase):
         self.assertEqual((got, reported), (data, []))
 
     def test_closed_as_it_reads(self) -> None:
-        """What is under way when a client is closed fails, and opens no new connections."""
+        """Closing a client fails its in-flight reads, which open no new connections."""
         self.put("/f", content(16 * CHUNK))
         client = self.new_client("client-2")
         reading = self.begin(self.run_(client.open_read("/f")).pread(0, 16 * CHUNK))
@@ -287,7 +293,7 @@ class Leaving(GridCase):
         self.assertFalse(any(client.access.pool._idle.values()))
 
     def test_closed_as_it_tries_again(self) -> None:
-        """So does a small write that waits for its next try."""
+        """Closing a client fails a small write that is waiting to retry."""
         client = self.new_client("client-2")
         self.run_(client.write_bytes("/x", b"x"))
         failed = [DiskFailed("it fails")]

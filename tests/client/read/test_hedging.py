@@ -1,4 +1,4 @@
-"""Hedging: who is asked, when, how often, and whose answer is taken."""
+"""Tests for hedged reads: when a second replica is tried, and which response is used."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ BLOCKS = [memoryview(b"blocks")]
 
 
 class StandIn:
-    """A source that answers when the test says."""
+    """A fake replica source that responds when the test tells it to."""
 
     def __init__(self, server: str) -> None:
         self.server = server
@@ -79,7 +79,7 @@ class Hedging(SynchronousTestCase):
         self.clock.advance(seconds)
 
     def test_in_time(self) -> None:
-        """A source that answers in time is the only one that is asked."""
+        """No hedge is sent if the first source responds in time."""
         asking = self.ask()
         self.clock.advance(MIN_LATE_SECONDS * 0.9)
         self.first.give()
@@ -87,7 +87,9 @@ class Hedging(SynchronousTestCase):
         self.assertEqual((self.second.asked, self.clock.getDelayedCalls()), (0, []))
 
     def test_late(self) -> None:
-        """Where it is late another one is asked, and taken; the first is waited for beside it."""
+        """A late source is hedged and the faster response is used, while the late request stays
+        open.
+        """
         asking = self.ask()
         self.late()
         self.second.give()
@@ -97,7 +99,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual((self.hedges.late_servers(), self.first.dropped), (set(), True))
 
     def test_first_wins(self) -> None:
-        """The first may answer before the second after all."""
+        """The first source's response is used if it arrives before the hedge's."""
         asking = self.ask()
         self.late()
         self.first.give()
@@ -107,7 +109,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.hedges.late_servers(), set())
 
     def test_one_fails(self) -> None:
-        """The failure of one is not that of the other."""
+        """If one of the two sources fails, the other's response is used."""
         for first_fails in (True, False):
             self.first, self.second = first, second = StandIn("a"), StandIn("b")
             loser, winner = (first, second) if first_fails else (second, first)
@@ -119,7 +121,7 @@ class Hedging(SynchronousTestCase):
             self.assertEqual(self.successResultOf(asking), (winner, BLOCKS))
 
     def test_both_fail(self) -> None:
-        """What the last one failed with is told; nothing is left behind."""
+        """If both sources fail, the last error is raised and no timer is left running."""
         asking = self.ask()
         self.late()
         self.first.fail()
@@ -129,14 +131,16 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_fails_before_it_is_late(self) -> None:
-        """Who asked hears of it at once, and chooses the next one."""
+        """An early failure is raised immediately, without a hedge, so that the caller can pick
+        another source.
+        """
         asking = self.ask()
         self.first.fail()
         self.failureResultOf(asking, Unavailable)
         self.assertEqual((self.second.asked, self.clock.getDelayedCalls()), (0, []))
 
-    def test_nobody_else(self) -> None:
-        """Where nobody else can be asked, the first is waited for."""
+    def test_no_other_source(self) -> None:
+        """If there is no other source, the read keeps waiting for the first."""
         asking = self.ask([])
         self.late()
         self.assertNoResult(asking)
@@ -144,7 +148,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.successResultOf(asking), (self.first, BLOCKS))
 
     def test_third(self) -> None:
-        """Where the second one is late as well, a third is asked."""
+        """If the second source is also late, a third is tried."""
         third = StandIn("c")
         asking = self.ask([self.second, third])
         self.late()
@@ -156,7 +160,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.hedges.late_servers(), {"a", "b"})
 
     def test_no_time_left(self) -> None:
-        """Nobody is waited for any longer than the caller waits."""
+        """All sources are dropped when the caller's deadline passes."""
         asking = self.ask()
         for _ in range(130):
             self.late()
@@ -164,8 +168,10 @@ class Hedging(SynchronousTestCase):
         self.assertEqual((self.first.dropped, self.second.dropped), (True, True))
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_how_late(self) -> None:
-        """Late is measured by what others take; where they are not known, it is a second."""
+    def test_hedge_delay(self) -> None:
+        """The hedge delay follows the other servers' latency, or is one second if that is
+        unknown.
+        """
         for _ in range(20):
             self.latencies.note("b", 2.0)
             self.latencies.note("c", 2.0)
@@ -183,7 +189,9 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.second.asked, 1)
 
     def test_slow_link(self) -> None:
-        """While bytes come, however slowly, nobody else is asked; once none come, somebody is."""
+        """No hedge is sent while bytes keep arriving, however slowly; one is sent when they
+        stop.
+        """
         self.ask()
         for _ in range(20):
             self.late(MIN_LATE_SECONDS * 0.8)
@@ -194,7 +202,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.second.asked, 1)
 
     def test_very_slow_link(self) -> None:
-        """While anything moves the caller waits for more, however long it takes."""
+        """The deadline is extended for as long as the transfer makes progress."""
         asking = self.ask(others=[])
         for _ in range(50):
             self.late(1)
@@ -204,8 +212,8 @@ class Hedging(SynchronousTestCase):
             self.late(1)
         self.failureResultOf(asking, DeadlineExceeded)
 
-    def test_few(self) -> None:
-        """Where every request is late, one in ten gets a second one, after the first few."""
+    def test_hedges_are_rate_limited(self) -> None:
+        """If every request is late, one in ten is hedged after an initial burst."""
         asked = 0
         for _ in range(100):
             self.first, self.second = StandIn("a"), StandIn("b")
@@ -217,7 +225,7 @@ class Hedging(SynchronousTestCase):
         self.assertLessEqual(asked, MAX_HEDGE_BURST + 11)
 
     def test_cancelled(self) -> None:
-        """Who asks no more stops both."""
+        """Cancelling the read drops both sources."""
         asking = self.ask()
         self.late()
         asking.cancel()
@@ -225,8 +233,10 @@ class Hedging(SynchronousTestCase):
         self.assertTrue(self.first.dropped and self.second.dropped)
         self.assertEqual((self.clock.getDelayedCalls(), self.hedges.late_servers()), ([], set()))
 
-    def test_bug(self) -> None:
-        """What is no error of the grid is told at once, and nobody is waited for behind it."""
+    def test_unexpected_exception(self) -> None:
+        """An exception that is not a GridError is raised immediately and cancels the other
+        source.
+        """
         asking = self.ask()
         self.late()
         self.first.answer.errback(Failure(KeyError("a bug")))
@@ -235,7 +245,7 @@ class Hedging(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_closed(self) -> None:
-        """A client that is closed waits for nobody."""
+        """Closing cancels late requests that are still open."""
         self.ask()
         self.late()
         self.second.give()
@@ -244,12 +254,12 @@ class Hedging(SynchronousTestCase):
 
 
 class Stalls(GridCase):
-    """A whole grid with a server that says nothing any more, or with links that are slow."""
+    """Hedging on a simulated grid with an unresponsive server or slow links."""
 
     chunk_servers = 5
 
     def test_slow_links(self) -> None:
-        """Over links that take seconds for a MiB no byte is asked for twice."""
+        """Links that take seconds per MiB do not trigger hedges."""
         data = content(6 * CHUNK)
         self.put("/f", data)
         for machine in self.grid.chunk_servers:
@@ -263,11 +273,13 @@ class Stalls(GridCase):
         return self.grid.clock.seconds() - begun
 
     def test_stalled_replica(self) -> None:
-        """Readers wait for a fraction of a second, then no more, and the head is told."""
+        """A stalled replica delays reads once, by a fraction of a second, and is reported to the
+        head.
+        """
         data = content(6 * CHUNK)
         self.put("/f", data)
         for _ in range(5):
-            self.read("/f")  # what the servers take is known now
+            self.read("/f")  # measures the servers' latencies
         self.grid.network.cut(self.holders("/f")[0], "client-1")
         waited = [self.seconds_of("/f", data) for _ in range(20)]
         self.assertLess(max(waited), 2 * MIN_LATE_SECONDS)

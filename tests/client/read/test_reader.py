@@ -1,4 +1,4 @@
-"""How a range of a file is cut for reading ahead."""
+"""Tests for splitting a byte range into read-ahead segments."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ class SegmentTests(SynchronousTestCase):
     )
     @settings(max_examples=50, deadline=None, database=None)
     def test_covers(self, chunk_blocks: int, offset: int, length: int) -> None:
-        """Any range is covered once, in order, by short pieces that stay in one chunk."""
+        """The segments cover the range exactly once and in order, are bounded in size, and never
+        span chunks.
+        """
         chunk_bytes = chunk_blocks * BLOCK_BYTES
         at = offset
         for index, start, end in segments(chunk_bytes, offset, offset + length):
@@ -28,6 +30,6 @@ class SegmentTests(SynchronousTestCase):
             self.assertTrue(0 <= start < end <= chunk_bytes)
             self.assertLessEqual(end - start, SEGMENT_BYTES)
             at = index * chunk_bytes + end
-            # What follows begins at a block, so that no block is fetched twice.
+            # The next segment starts on a block boundary, so that no block is fetched twice.
             self.assertTrue(at == offset + length or end % BLOCK_BYTES == 0)
         self.assertEqual(at, offset + length)

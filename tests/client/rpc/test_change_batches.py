@@ -1,4 +1,4 @@
-"""Changes that travel together."""
+"""Tests for batching metadata changes into one call."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Together(SynchronousTestCase):
         return Node(path=request.path)
 
     def change_many(self, request: Message) -> Message:
-        """Removes nothing, and makes every folder but those that end with an x."""
+        """Acknowledge removals, and create every folder whose path does not end in x."""
         assert isinstance(request, head_pb2.ChangeMany)
         answer = head_pb2.Changed()
         for one in request.changes:
@@ -77,7 +77,7 @@ class Together(SynchronousTestCase):
         return [call.change_many for call in self.head.asked("change_many")]
 
     def test_alone(self) -> None:
-        """One change goes as it always did."""
+        """A single change is sent without a batch."""
         (made,) = self.make("/a")
         self.world.advance(0.1)
         self.assertEqual(self.successResultOf(made).path, "/a")
@@ -86,7 +86,7 @@ class Together(SynchronousTestCase):
         self.assertEqual(self.bundles(), [])
 
     def test_own_answers(self) -> None:
-        """Each has an identity of its own, and gets its own answer."""
+        """Each change in a batch has its own sequence number and gets its own result."""
         made = self.make("/a", "/x", "/b")
         removed = Deferred.fromCoroutine(self.session.change(values_pb2.Remove(path="/r"), Done))
         self.world.advance(0.1)
@@ -97,7 +97,7 @@ class Together(SynchronousTestCase):
         self.assertEqual(len({one.once.sequence for one in bundle.changes}), 4)
 
     def test_bounded(self) -> None:
-        """Neither many changes nor long ones make a long call."""
+        """A batch is limited in length, and an oversized change is sent separately."""
         long = "/" + "n" * MAX_CHANGE_BYTES
         made = self.make(*[f"/{number}" for number in range(BATCH_SIZE + 2)], long)
         self.world.advance(0.1)
@@ -107,7 +107,9 @@ class Together(SynchronousTestCase):
         self.assertEqual(len(self.head.asked("make_folder")), 1)
 
     def test_refused(self) -> None:
-        """Where the head takes none of them, they are sent again under the same numbers."""
+        """If the head rejects a whole batch, its changes are retried with the same sequence
+        numbers.
+        """
         answers = [NotLeader("not now", "head-1")]
 
         def once_not(request: Message) -> Message:
@@ -125,8 +127,8 @@ class Together(SynchronousTestCase):
         first, again = numbers[:2], numbers[2:] + alone
         self.assertEqual(sorted(first), sorted(again))
 
-    def test_doubt_of_one(self) -> None:
-        """One whose outcome the head does not know is asked for again; the others are done."""
+    def test_one_outcome_unknown(self) -> None:
+        """Only the change whose outcome is unknown is retried."""
         doubts = [Unavailable("it may be in the log", "head-1")]
 
         def doubtful(request: Message) -> Message:
@@ -143,7 +145,7 @@ class Together(SynchronousTestCase):
         self.assertEqual(call.once.sequence, bundle.changes[1].once.sequence)
 
     def test_no_answer(self) -> None:
-        """Where no answer comes, nobody knows of any of them whether it was made."""
+        """If the head never responds, every change fails with OutcomeUnknown."""
         self.head.script["change_many"] = lambda request: None
         self.head.script["make_folder"] = lambda request: None
         made = self.make("/a", "/b")
@@ -151,8 +153,8 @@ class Together(SynchronousTestCase):
         for one in made:
             self.failureResultOf(one, OutcomeUnknown)
 
-    def test_withdrawn(self) -> None:
-        """One that is taken back before it was sent is not sent."""
+    def test_cancelled_before_sending(self) -> None:
+        """A change that is cancelled while queued is not sent."""
         made = self.make("/a", "/b", "/c")
         made[0].cancel()
         self.world.advance(0.1)
@@ -161,18 +163,18 @@ class Together(SynchronousTestCase):
         self.assertEqual([len(one.changes) for one in self.bundles()], [2])
 
     def known(self, *paths: str) -> Deferred[list[Node | GridError]]:
-        """Folders of which it is known that they go together."""
+        """Create the folders in one explicit batch."""
         opened = self.successResultOf(Deferred.fromCoroutine(self.session.opened()))
         requests = [values_pb2.MakeFolder(path=path) for path in paths]
         return Deferred.fromCoroutine(self.session.change_together(requests, Node, opened))
 
     def told(self, made: Deferred[list[Node | GridError]]) -> list[str]:
-        """Paths that were made, and what is wrong with the others."""
+        """Return the path of each created folder, or the name of its error."""
         found = self.successResultOf(made)
         return [one.path if isinstance(one, Node) else type(one).__name__ for one in found]
 
-    def test_known_together(self) -> None:
-        """They are one call, whatever their number, and each has an outcome."""
+    def test_explicit_batch(self) -> None:
+        """An explicit batch of the maximum size is one call, with a result for each change."""
         paths = [f"/{number}" for number in range(MAX_CHANGES - 1)]
         made = self.known("/x", *paths)
         self.world.advance(0.1)
@@ -180,8 +182,10 @@ class Together(SynchronousTestCase):
         (bundle,) = self.bundles()
         self.assertEqual(len({one.once.sequence for one in bundle.changes}), MAX_CHANGES)
 
-    def test_known_together_unanswered(self) -> None:
-        """Each goes on under the number that it had, and who never hears of it is in doubt."""
+    def test_explicit_batch_unanswered(self) -> None:
+        """The changes of an unanswered batch are retried with the same sequence numbers, then fail
+        with OutcomeUnknown.
+        """
         self.head.script["change_many"] = lambda request: None
         self.head.script["make_folder"] = lambda request: None
         made = self.known("/a", "/b")
@@ -192,8 +196,10 @@ class Together(SynchronousTestCase):
         self.assertEqual(len(numbers | alone), 2)
         self.assertGreater(len(self.bundles()) + len(self.head.asked("make_folder")), 1)
 
-    def test_known_together_refused(self) -> None:
-        """What a head is too busy for is not asked again; what it does not know is."""
+    def test_explicit_batch_refused(self) -> None:
+        """In an explicit batch, a change that fails with Busy is not retried, but one with an
+        unknown outcome is.
+        """
         said = [Busy("enough", "head-1"), Unavailable("it may be in the log", "head-1")]
 
         def refuse(request: Message) -> Message:
@@ -210,7 +216,7 @@ class Together(SynchronousTestCase):
         self.assertEqual([call.make_folder.path for call in self.head.asked("make_folder")], ["/b"])
 
     def test_slow_uplink(self) -> None:
-        """As many contents as go at once arrive in time, also over 500 kbit/s."""
+        """The maximum amount of in-flight inline data arrives in time over a 500 kbit/s link."""
         self.world.network.weather("ann", "head-1").bytes_per_second = 60e3
         self.session.timeout_seconds = 30.0
         self.head.script["change_many"] = self.head._change_many

@@ -1,4 +1,4 @@
-"""Paths that are looked at together."""
+"""Tests for batching path lookups."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.client.fake_head import GRID_ID, ScriptedHead, World
 
 
 def answer(path: str) -> Node | Exception:
-    """Nothing has a path that ends with an x."""
+    """Return the node for a path, or NoSuchPath if the path ends in x."""
     return NoSuchPath("no such file or folder", path) if path.endswith("x") else Node(path=path)
 
 
@@ -63,11 +63,11 @@ class Together(SynchronousTestCase):
         return [self.lookups.find(path) for path in paths]
 
     def sizes(self) -> list[int]:
-        """How many paths each question had."""
+        """Return the number of paths in each batch request."""
         return [len(call.stat_many.paths) for call in self.head.asked("stat_many")]
 
     def test_alone(self) -> None:
-        """One path goes by itself."""
+        """A single lookup is sent without a batch."""
         (found,) = self.find("/a")
         self.world.advance(0.1)
         (lost,) = self.find("/x")
@@ -76,8 +76,8 @@ class Together(SynchronousTestCase):
         self.failureResultOf(lost, NoSuchPath)
         self.assertEqual((len(self.head.asked("stat")), self.sizes()), (2, []))
 
-    def test_one_question(self) -> None:
-        """Those of one turn go together, and each gets its own answer."""
+    def test_one_request(self) -> None:
+        """Lookups made in the same reactor tick share a request, and each gets its own result."""
         found = self.find("/a", "/x", "/b", "/a")
         self.world.advance(0.1)
         self.failureResultOf(found.pop(1), NoSuchPath)
@@ -85,7 +85,7 @@ class Together(SynchronousTestCase):
         self.assertEqual((paths, self.sizes()), (["/a", "/b", "/a"], [4]))
 
     def test_bounded(self) -> None:
-        """No question has more paths than the head may look at in a turn."""
+        """A request contains at most BATCH_SIZE paths."""
         paths = [f"/{number}" for number in range(2 * BATCH_SIZE + 1)]
         found = self.find(*paths)
         self.world.advance(0.1)
@@ -93,8 +93,10 @@ class Together(SynchronousTestCase):
         self.assertEqual(self.sizes(), [BATCH_SIZE] * 2)
         self.assertEqual(len(self.head.asked("stat")), 1)
 
-    def test_withdrawn(self) -> None:
-        """Whoever does not wait any more is not asked for, and keeps nobody from an answer."""
+    def test_cancelled(self) -> None:
+        """A lookup cancelled while queued is not sent, and cancellation does not affect other
+        lookups.
+        """
         early, late, found, other = self.find("/a", "/b", "/c", "/d")
         early.cancel()
         self.world.clock.advance(0)
@@ -107,7 +109,7 @@ class Together(SynchronousTestCase):
         self.assertEqual(self.sizes(), [3])
 
     def test_no_head(self) -> None:
-        """Where no head answers, all are told."""
+        """If no head responds, every lookup fails with Unavailable."""
         self.head.kill()
         found = self.find("/a", "/b")
         self.world.advance(6)
@@ -116,8 +118,8 @@ class Together(SynchronousTestCase):
 
 
 class AtTheHead(SynchronousTestCase):
-    def test_as_one_by_one(self) -> None:
-        """Many paths give what each of them gives, whatever is wrong with some."""
+    def test_batch_matches_single_lookups(self) -> None:
+        """``stat_many`` returns the same nodes and errors as ``stat`` on each path."""
         from tests.head.entries import Driver
 
         grid = Driver()

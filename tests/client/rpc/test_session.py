@@ -1,4 +1,4 @@
-"""Calls that are retried, and changes that are applied once."""
+"""Tests for client sessions: retries, leader discovery and exactly-once changes."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ NODE = values_pb2.Node(path="/a", version=7)
 
 
 def in_turn(*answers: Message | GridError | None) -> Answering:
-    """The first answer first; the last one from then on."""
+    """Return a handler that gives these responses in order and then repeats the last."""
     left = list(answers)
 
     def answer(request: Message) -> Message | None:
@@ -77,7 +77,7 @@ class SessionCase(SynchronousTestCase):
 
 class Calls(SessionCase):
     def test_answer(self) -> None:
-        """A call gives the head's answer, or raises it."""
+        """A call returns the head's response or raises the head's error."""
         self.head.script["stat"] = in_turn(NODE, NoSuchPath("nothing there", "/a"))
         first = self.stat()
         self.world.advance(0.1)
@@ -88,7 +88,9 @@ class Calls(SessionCase):
         self.assertEqual(len(self.head.calls), 2)
 
     def test_busy(self) -> None:
-        """A busy head is asked again when it says, and not before."""
+        """A call to a busy head is retried after the delay that the head requested, and no
+        sooner.
+        """
         self.head.script["stat"] = in_turn(Busy("later", retry_after_seconds=3), NODE)
         answer = self.stat()
         self.world.advance(2.9)
@@ -97,7 +99,7 @@ class Calls(SessionCase):
         self.assertEqual(self.successResultOf(answer), NODE)
 
     def test_silent(self) -> None:
-        """A head that says nothing is asked again after a while, until the time is up."""
+        """A call to an unresponsive head is retried until the timeout."""
         self.head.script["stat"] = in_turn(None)
         answer = self.stat()
         self.world.advance(FIRST_ATTEMPT_SECONDS + 1)
@@ -106,8 +108,8 @@ class Calls(SessionCase):
         failure = self.failureResultOf(answer, Unavailable)
         self.assertIn("head-1:7000: no head answered in time", str(failure.value))
 
-    def test_away(self) -> None:
-        """A head that is away is waited for, and named when it does not come."""
+    def test_head_down(self) -> None:
+        """A call waits for a head that is down, and the timeout error names that head."""
         self.head.kill()
         answer = self.stat()
         self.world.advance(20)
@@ -117,7 +119,7 @@ class Calls(SessionCase):
         self.assertIn("head-1:7000: the connection was refused", str(failure.value))
 
     def test_comes_back(self) -> None:
-        """A head that comes back in time answers what was asked before."""
+        """A pending call succeeds if the head restarts within the timeout."""
         self.head.kill()
         answer = self.stat()
         self.world.advance(10)
@@ -126,8 +128,8 @@ class Calls(SessionCase):
         self.world.advance(3)
         self.assertEqual(self.successResultOf(answer), NODE)
 
-    def test_turned_away(self) -> None:
-        """A client whose certificate is refused everywhere is told so at once."""
+    def test_certificate_rejected(self) -> None:
+        """A call fails immediately if every head rejects the client's certificate."""
         identity = Identity("another grid", Role.CLIENT, "client-2")
         session = Session(self.world.runtime(identity), identity, [self.head.address], 30)
         session.start()
@@ -136,7 +138,7 @@ class Calls(SessionCase):
         self.failureResultOf(answer, NotPermitted)
 
     def test_closed(self) -> None:
-        """A closed client says so; so does what was under way when it was closed."""
+        """Closing the session fails both in-flight and later calls with a "closed" error."""
         self.head.script["stat"] = in_turn(None)
         answer = self.stat()
         self.world.advance(0.1)
@@ -147,7 +149,7 @@ class Calls(SessionCase):
         self.assertIn("closed", str(self.failureResultOf(self.stat(), Unavailable).value))
 
     def test_cancelled(self) -> None:
-        """A call that is cancelled ends at once and is not asked again."""
+        """A cancelled call ends immediately and is not retried."""
         self.head.script["stat"] = in_turn(None)
         answer = self.stat()
         self.world.advance(0.1)
@@ -160,8 +162,8 @@ class Calls(SessionCase):
 class SeveralHeads(SessionCase):
     heads = 3
 
-    def test_what_the_leader_said(self) -> None:
-        """Why the leader could not do it is told, not what the others say of themselves."""
+    def test_leader_error_is_reported(self) -> None:
+        """The timeout error reports the leader's failure, not the standbys' redirects."""
         few = Unavailable("chunk servers that can take a chunk: 1, and 2 are needed")
         self.head.script["stat"] = in_turn(few)
         for other in self.all_heads[1:]:
@@ -172,8 +174,8 @@ class SeveralHeads(SessionCase):
             failure = self.failureResultOf(answer, DeadlineExceeded)
             self.assertIn("2 are needed", str(failure.value))
 
-    def test_told_who_leads(self) -> None:
-        """A standby's word of who leads is followed, and remembered."""
+    def test_redirect_to_leader(self) -> None:
+        """A standby's redirect to the leader is followed and remembered."""
         not_leader = NotLeader("this head does not lead", leader="head-3:7000")
         self.all_heads[0].script["stat"] = in_turn(not_leader)
         self.all_heads[2].script["stat"] = in_turn(NODE)
@@ -184,7 +186,7 @@ class SeveralHeads(SessionCase):
         self.assertEqual([len(head.calls) for head in self.all_heads], [1, 0, 2])
 
     def test_new_head(self) -> None:
-        """A leader that the configuration does not name is dialled."""
+        """The client connects to a leader that is not in its configuration."""
         fourth = ScriptedHead(self.world, "head-4")
         fourth.start()
         fourth.script["stat"] = in_turn(NODE)
@@ -195,7 +197,7 @@ class SeveralHeads(SessionCase):
         self.assertEqual(self.successResultOf(answer), NODE)
 
     def test_silent_leader(self) -> None:
-        """When the head that led is silent, the others are asked."""
+        """If the last known leader is unresponsive, the other heads are tried."""
         self.all_heads[0].script["stat"] = in_turn(None)
         self.all_heads[1].script["stat"] = in_turn(NotLeader("nobody leads"))
         self.all_heads[2].script["stat"] = in_turn(NODE)
@@ -204,7 +206,7 @@ class SeveralHeads(SessionCase):
         self.assertEqual(self.successResultOf(answer), NODE)
 
     def test_dead_leader(self) -> None:
-        """When the head that led is gone, another is asked without waiting for it."""
+        """If the last known leader is down, another head is tried without delay."""
         self.world.advance(0.1)
         self.all_heads[0].kill()
         self.all_heads[1].script["stat"] = in_turn(NODE)
@@ -213,7 +215,7 @@ class SeveralHeads(SessionCase):
         self.assertEqual(self.successResultOf(answer), NODE)
 
     def test_one_is_gone(self) -> None:
-        """When one head is gone and the next knows of no leader, the third is asked."""
+        """If one head is down and the next knows of no leader, the third is tried."""
         self.world.advance(0.1)
         self.all_heads[0].kill()
         self.all_heads[1].script["stat"] = in_turn(NotLeader("nobody leads"))
@@ -225,7 +227,7 @@ class SeveralHeads(SessionCase):
 
 class Changes(SessionCase):
     def test_hundreds_at_once(self) -> None:
-        """However many wait for the first session, it is opened once, and all go on."""
+        """Hundreds of concurrent changes open one session, and all succeed."""
         self.head.script["make_folder"] = in_turn(NODE)
         changes = [self.make() for _ in range(500)]
         self.world.advance(1)
@@ -234,7 +236,9 @@ class Changes(SessionCase):
         self.assertEqual(len(self.head.asked("open_session")), 1)
 
     def test_hundreds_fail_together(self) -> None:
-        """Where no session comes, nobody waits for the patience of all the others."""
+        """If no session can be opened, the waiting changes time out together, not one after
+        another.
+        """
         self.head.kill()
         changes = [self.make() for _ in range(500)]
         cancelled = changes.pop(7)
@@ -245,7 +249,7 @@ class Changes(SessionCase):
             self.failureResultOf(change, Unavailable)
 
     def test_same_sequence(self) -> None:
-        """Every try at one change is the same change to the head; the next is another."""
+        """Retries of a change reuse its sequence number, and the next change gets a new one."""
         self.head.script["make_folder"] = in_turn(
             Unavailable("not now"), None, Busy("later"), NODE, AlreadyExists("there", "/a")
         )
@@ -261,8 +265,9 @@ class Changes(SessionCase):
         self.assertEqual(len(self.head.asked("open_session")), 1)
 
     def test_long_work(self) -> None:
-        """What is much work for a head is asked for once, and waited for; if that head dies
-        meanwhile, the next one is asked, however late it is."""
+        """An expensive change is sent once and given extra time; if the head dies, it is retried
+        however late that is.
+        """
         many = [values_pb2.CopyFile.Source(path=f"/{number:070d}") for number in range(10_000)]
         join = values_pb2.CopyFile(target="/a", sources=many)
         self.head.script["copy_file"] = in_turn(None)
@@ -276,7 +281,9 @@ class Changes(SessionCase):
         self.assertEqual(self.successResultOf(answer), NODE)
 
     def test_answered_below(self) -> None:
-        """The head is told that an answer is still waited for, as long as it is."""
+        """``answered_below`` does not advance past a change that is still waiting for its
+        response.
+        """
         self.head.script["make_folder"] = in_turn(None)
         slow = self.make()
         self.world.advance(0.1)
@@ -295,7 +302,7 @@ class Changes(SessionCase):
         self.assertEqual([once.answered_below for once in onces], [1, 1, 1, 1, 4])
 
     def test_unknown(self) -> None:
-        """A change that was sent and never answered may have been applied: the error says so."""
+        """A change that was sent but never acknowledged fails with OutcomeUnknown."""
         self.head.script["make_folder"] = in_turn(None)
         answer = self.make()
         self.world.advance(1)
@@ -307,7 +314,9 @@ class Changes(SessionCase):
         )
 
     def test_never_sent(self) -> None:
-        """A change that reached no head was surely not applied: the grid is unavailable."""
+        """A change that never reached a head fails with Unavailable, since it cannot have been
+        applied.
+        """
         warm_up = self.begin(self.session.opened())
         self.world.advance(0.1)
         self.successResultOf(warm_up)
@@ -317,8 +326,8 @@ class Changes(SessionCase):
         self.world.advance(31)
         self.failureResultOf(answer, Unavailable)
 
-    def test_refused_after_a_doubt(self) -> None:
-        """That there is no room now says nothing of an earlier try, of which no answer came."""
+    def test_refused_after_unanswered_attempt(self) -> None:
+        """NoSpace on a retry becomes OutcomeUnknown if an earlier attempt went unanswered."""
         full = NoSpace("the disks of the heads are nearly full")
         for script, kind in ((in_turn(full), NoSpace), (in_turn(None, full), OutcomeUnknown)):
             self.head.script["make_folder"] = script
@@ -326,8 +335,10 @@ class Changes(SessionCase):
             self.world.advance(5)
             self.failureResultOf(answer, kind)
 
-    def test_uploads_outlive_a_doubt(self) -> None:
-        """A session in which a change came to no answer is kept, for what else goes on in it."""
+    def test_session_survives_unknown_outcome(self) -> None:
+        """A session is still renewed after a change with an unknown outcome, because other
+        operations use it.
+        """
         self.head.script["make_folder"] = in_turn(None)
         answer = self.make()
         self.world.advance(31)
@@ -337,7 +348,9 @@ class Changes(SessionCase):
         self.assertGreater(len(self.head.asked("keep_session")), kept)
 
     def test_refused_throughout(self) -> None:
-        """A change that every answer turned away unseen was surely not applied."""
+        """A change that was rejected as Busy on every attempt fails with DeadlineExceeded, since it
+        was not applied.
+        """
         self.head.script["make_folder"] = in_turn(Busy("too much to do"))
         answer = self.make()
         self.world.advance(31)
@@ -351,7 +364,7 @@ class Lives(SessionCase):
         return self.successResultOf(opening).id
 
     def test_unique_ids(self) -> None:
-        """Ids are of the session, and never given twice (R15)."""
+        """IDs belong to their session and are never reused (R15)."""
         opening = self.begin(self.session.opened())
         self.world.advance(0.2)
         opened = self.successResultOf(opening)
@@ -360,14 +373,14 @@ class Lives(SessionCase):
         self.assertEqual({session_of(one) for one in ids}, {opened.id})
 
     def test_opened_once(self) -> None:
-        """Operations that begin together share one session."""
+        """Concurrent operations share one session."""
         both = [self.begin(self.session.opened()) for _ in range(2)]
         self.world.advance(0.2)
         first, second = (self.successResultOf(one) for one in both)
         self.assertIs(first, second)
 
-    def test_kept(self) -> None:
-        """It is renewed well before its lease ends, and a missed renewal does not matter."""
+    def test_renewed(self) -> None:
+        """A session is renewed well before its lease expires, and survives a missed renewal."""
         self.opened()
         self.world.advance(LEASE_SECONDS)
         self.assertGreaterEqual(len(self.head.asked("keep_session")), 2)
@@ -377,8 +390,8 @@ class Lives(SessionCase):
         self.world.advance(LEASE_SECONDS / 2)
         self.assertEqual(self.opened(), 1)
 
-    def test_tells_what_ended(self) -> None:
-        """With each renewal the heads hear that all uploads before the first open one ended."""
+    def test_renewal_reports_finished_uploads(self) -> None:
+        """Each renewal reports that all uploads before the oldest open one have finished."""
         opening = self.begin(self.session.opened())
         self.world.advance(0.2)
         session = self.successResultOf(opening)
@@ -392,7 +405,7 @@ class Lives(SessionCase):
         self.assertEqual(said, [1, 4])
 
     def test_ended(self) -> None:
-        """When the head does not know it any more, the next operation opens another."""
+        """If the head no longer knows the session, the next operation opens a new one."""
         for error in (OutcomeUnknown("it has ended"), InvalidRequest("it is not open")):
             before = self.opened()
             self.head.script["keep_session"] = in_turn(error)
@@ -400,7 +413,7 @@ class Lives(SessionCase):
             self.assertEqual(self.opened(), before + 1)
 
     def test_ended_under_a_change(self) -> None:
-        """A change of a session that has ended is not tried in another one (R10)."""
+        """A change whose session has ended is not retried in another session (R10)."""
         self.head.script["make_folder"] = in_turn(OutcomeUnknown("the session has ended"), NODE)
         answer = self.make()
         self.world.advance(0.2)
@@ -409,7 +422,7 @@ class Lives(SessionCase):
         self.assertEqual(self.opened(), 2)
 
     def test_after_a_sleep(self) -> None:
-        """A machine that slept past the lease asks first whether the session still lives."""
+        """After sleeping past its lease, the client checks its session before it sends a change."""
         self.opened()
         self.head.script["keep_session"] = in_turn(OutcomeUnknown("it has ended"))
         self.head.script["make_folder"] = in_turn(NODE)
@@ -420,7 +433,7 @@ class Lives(SessionCase):
         self.assertEqual([call.once.session for call in self.head.asked("make_folder")], [2])
 
     def test_closed(self) -> None:
-        """Closing ends it at the head; where no head answers, closing does not wait long."""
+        """Closing the client closes its session on the head."""
         self.opened()
         closing = self.begin(self.session.close())
         self.world.advance(0.1)

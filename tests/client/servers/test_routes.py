@@ -1,4 +1,4 @@
-"""Which servers a client sends to, and which it leaves alone."""
+"""Tests for planning write pipelines and backing off from failing servers."""
 
 from __future__ import annotations
 
@@ -23,20 +23,20 @@ class Planning(SynchronousTestCase):
         return ["".join(one.server for one in part) for part in self.ways.plan(TARGETS)]
 
     def test_one_pipeline(self) -> None:
-        """As long as nothing is known, and again when that was long ago."""
+        """All targets share one pipeline unless a link between them has failed recently."""
         self.assertEqual(self.planned(), ["abcd"])
         self.ways.learn("a", "b")
         self.assertEqual(self.planned(), ["a", "bcd"])
         self.clock.advance(REMEMBERED_SECONDS)
         self.assertEqual(self.planned(), ["abcd"])
 
-    def test_others_pass_it_on(self) -> None:
-        """The client sends no more often than it must."""
+    def test_split_at_failed_link(self) -> None:
+        """A pipeline is split only at the failed link."""
         self.ways.learn("b", "c")
         self.assertEqual(self.planned(), ["ab", "cd"])
 
-    def test_laws(self) -> None:
-        """Whoever is apart: each target is reached once, by nobody who cannot reach it."""
+    def test_any_failed_links(self) -> None:
+        """For any three failed links, the plan reaches each target once and uses no failed link."""
         pairs = [*permutations("abcd", 2)]
         for apart in combinations(pairs, 3):
             ways = Routes(self.clock)
@@ -50,8 +50,9 @@ class Planning(SynchronousTestCase):
 
 class Avoiding(SynchronousTestCase):
     def test_longer_each_time(self) -> None:
-        """A server that fails us whenever we come back is asked ever more rarely; one that served
-        us for a while is not."""
+        """The backoff doubles with each failure up to a limit, and resets after a period without
+        failures.
+        """
         clock = Clock()
         avoided = ServerBackoff(clock)
         waits = []
