@@ -1,4 +1,4 @@
-"""Log entries in the shortest way to write them down, and a namespace to apply them to."""
+"""Helpers that build log entries and apply them to a namespace."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def publication(
     before: Sequence[Chunk] = (),
     **more: Any,
 ) -> wire.Publish:
-    """A consistent one; `before` are the chunks that were staged or are inherited."""
+    """Return a valid Publish message. `before` lists the staged or inherited chunks."""
     whole = [*before, *chunks]
     fields: dict[str, Any] = {
         "path": path,
@@ -50,7 +50,7 @@ def publication(
 
 
 class Driver:
-    """A namespace, the log that fed it, and a session with a running sequence."""
+    """A namespace, the log applied to it, and a session with automatic sequence numbers."""
 
     def __init__(self, database: sqlite3.Connection | None = None) -> None:
         self.database = database or sqlite3.connect(":memory:")
@@ -58,7 +58,7 @@ class Driver:
         self.log: list[journal.Entry] = []
         self.now_ms = 0
         self._numbers = 0
-        self._sequences = 1000  # below it are those that a test gives itself
+        self._sequences = 1000  # lower numbers are reserved for tests to pass explicitly
         self.does(create_grid=journal.CreateGrid(grid_id="g", lineage=1))
         self.session = self.open_session()
 
@@ -81,7 +81,7 @@ class Driver:
         return self.namespace.apply([entry])[0]
 
     def does(self, *, client: str = "ann", **change: Any) -> journal.Outcome:
-        """Apply a command that is no client's change."""
+        """Apply a command that has no session or sequence number."""
         return self.apply(journal.Command(log_time_ms=self.now_ms, client=client, **change))
 
     def once(
@@ -94,7 +94,7 @@ class Driver:
         trash_ms: int = TRASH_MS,
         **change: Any,
     ) -> journal.Outcome:
-        """Apply a change of a client, under a new sequence number unless one is given."""
+        """Apply a client's change, with a new sequence number unless one is given."""
         if sequence is None:
             self._sequences += 1
             sequence = self._sequences
@@ -160,7 +160,7 @@ class NamespaceTestCase(unittest.SynchronousTestCase):
 
 
 def every_page(page: Callable[[bytes], tuple[list[ChunkId], ChunkId | None]]) -> list[ChunkId]:
-    """All that the pages name, of which each says after which id the next begins."""
+    """Return the chunk ids from all pages. Each page supplies the cursor for the next."""
     found: list[ChunkId] = []
     after: bytes | None = b""
     while after is not None:

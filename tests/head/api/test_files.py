@@ -1,4 +1,4 @@
-"""What the leading head answers of a state that another thread changes meanwhile."""
+"""Tests for the leader's file requests while another thread changes the namespace."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.head.entries import Driver
 
 
 class Moments(SynchronousTestCase):
-    """A file is taken apart between the look at its name and the one at its chunks."""
+    """A file is purged between the lookup of its name and the lookup of its chunks."""
 
     def setUp(self) -> None:
         folder = tempfile.TemporaryDirectory()
@@ -43,7 +43,7 @@ class Moments(SynchronousTestCase):
         self.assertEqual(self.grid.purge().released, [self.chunk.id])
 
     def test_listed(self) -> None:
-        """What is listed has its chunks."""
+        """A listed file still has its chunks."""
         found = []
 
         def add_pages(
@@ -64,7 +64,7 @@ class Moments(SynchronousTestCase):
         self.assertEqual(found, [[self.chunk]])
 
     def test_opened(self) -> None:
-        """So has what is opened."""
+        """An opened file still has its chunks."""
         real = AuthorizedView.opened
 
         def opened(seen: AuthorizedView, path: str) -> Node:

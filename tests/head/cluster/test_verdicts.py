@@ -1,4 +1,4 @@
-"""What a head makes of the health nodes: whose word counts, and what it does on a verdict."""
+"""Tests for how a head counts the opinions of health nodes and acts on their verdicts."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ class VerdictsCase(SynchronousTestCase):
         stands: bool = True,
         coordinates: bool = False,
     ) -> None:
-        """What health node `number` says, a moment later."""
+        """Advance the clock slightly and deliver a probe from health node `number`."""
         self.clock.advance(0.01)
         name = f"health-{number}"
         peer = Identity("grid", Role.HEALTH, name)
@@ -77,23 +77,23 @@ def verdict_on(leader: Member = A, epoch: int = 5, at_ms: int = 1) -> wire.Event
 
 
 class Verdicts(VerdictsCase):
-    def test_heeded(self) -> None:
-        """A verdict with the opinions of a majority makes the leader suspect, once."""
+    def test_majority_verdict(self) -> None:
+        """A verdict backed by a majority of opinions marks the leader as suspect, once."""
         self.probe(1, "silent")
         self.probe(2, "silent", verdict=verdict_on())
         self.assertEqual(self.suspected, [Suspect(A, 5)])
         self.probe(3, "silent", verdict=verdict_on())
         self.assertEqual(len(self.suspected), 1)
 
-    def test_given_again(self) -> None:
-        """Where the leader outlived a verdict, a later one is heeded as well."""
+    def test_second_verdict(self) -> None:
+        """If the leader survives one verdict, the head also acts on a later one."""
         self.probe(1, "silent")
         self.probe(2, "silent", verdict=verdict_on())
         self.probe(2, "silent", verdict=verdict_on(at_ms=2))
         self.assertEqual(self.suspected, [Suspect(A, 5)] * 2)
 
     def test_verdict_came_first(self) -> None:
-        """It is repeated, and heeded once the opinions have come."""
+        """A verdict that precedes the opinions takes effect when it is repeated after them."""
         self.probe(1, "silent", verdict=verdict_on())
         self.assertEqual(self.suspected, [])
         self.probe(2, "silent")
@@ -102,13 +102,15 @@ class Verdicts(VerdictsCase):
         self.assertEqual(self.suspected, [Suspect(A, 5)])
 
     def test_opinions_alone(self) -> None:
-        """Opinions without a verdict move nobody: the coordinator damps flapping."""
+        """Opinions without a verdict have no effect, because the coordinator damps flapping."""
         for number in (1, 2, 3):
             self.probe(number, "silent")
         self.assertEqual(self.suspected, [])
 
     def test_forged(self) -> None:
-        """A verdict that only its giver agrees with is nothing, whatever it says of others."""
+        """A verdict backed only by its sender is ignored, whatever evidence it cites from other
+        nodes.
+        """
         forged = verdict_on()
         for number in (1, 2, 3):
             forged.evidence.add(health_node=f"health-{number}", text="silent")
@@ -126,14 +128,14 @@ class Verdicts(VerdictsCase):
                 self.probe(number, "silent", leader=leader, epoch=epoch, verdict=verdict)
         self.assertEqual(self.suspected, [])
 
-    def test_over(self) -> None:
-        """A verdict that does not stand any more is shown and not heeded."""
+    def test_withdrawn_verdict(self) -> None:
+        """A verdict that no longer stands is displayed but not acted on."""
         for number in (1, 2, 3):
             self.probe(number, "silent", verdict=verdict_on(), stands=False)
         self.assertEqual((self.suspected, self.verdicts.verdicts), ([], [verdict_on()]))
 
     def test_stale_opinions(self) -> None:
-        """What a health node said long ago, or before its link was lost, does not count."""
+        """An opinion does not count once it has expired or its sender's link has been lost."""
         self.probe(1, "silent")
         self.clock.advance(FRESH_SECONDS + 0.1)
         self.probe(2, "silent", verdict=verdict_on())
@@ -141,16 +143,16 @@ class Verdicts(VerdictsCase):
         self.probe(3, "silent", verdict=verdict_on())
         self.assertEqual(self.suspected, [])
 
-    def test_stranger(self) -> None:
-        """A certificate of a health node that is not configured opens nothing."""
+    def test_unknown_health_node(self) -> None:
+        """A probe from a health node that is not configured is rejected."""
         peer = Identity("grid", Role.HEALTH, "health-4")
         caller = cast(Any, SimpleNamespace(peer=peer, link=None))
         refused = Deferred.fromCoroutine(self.verdicts.probe(caller, wire.Probe()))
         self.failureResultOf(refused, NotPermitted)
         self.assertEqual(self.roles(), ["down"] * 3)
 
-    def test_last_ones(self) -> None:
-        """The last verdicts are shown, the newest last."""
+    def test_recent_verdicts(self) -> None:
+        """The most recent verdicts are listed, newest last."""
         for number in range(10):
             self.probe(1, verdict=verdict_on(epoch=number, at_ms=number))
         shown = [verdict.epoch for verdict in self.verdicts.verdicts]
@@ -159,7 +161,7 @@ class Verdicts(VerdictsCase):
 
 class Members(VerdictsCase):
     def test_roles(self) -> None:
-        """Each is shown with its part; one that is silent, or whose link is lost, as down."""
+        """Each health node is shown with its role, or as down if it is silent or disconnected."""
         self.assertEqual(self.roles(), ["down"] * 3)
         self.probe(1)
         self.probe(3, coordinates=True)
@@ -172,7 +174,7 @@ class Members(VerdictsCase):
         self.assertEqual(self.roles(), ["down"] * 3)
 
     def test_one_coordinator(self) -> None:
-        """One that was paused as coordinator is shown as such no longer."""
+        """When a new coordinator appears, the previous one is shown as an ordinary member."""
         self.probe(1, coordinates=True)
         self.probe(2, coordinates=True)
         self.assertEqual(self.roles(), ["member", "coordinator", "down"])

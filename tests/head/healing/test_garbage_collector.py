@@ -1,4 +1,4 @@
-"""Which strays the collector looks at."""
+"""Tests for which unreferenced chunks the garbage collector examines."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from filegrid.model import ChunkId
 
 class KnownUntil(SynchronousTestCase):
     def test_any_number(self) -> None:
-        """All of that age, however many they and the others are."""
+        """Every chunk that is old enough is returned, however many old and new chunks there are."""
         for count in (0, 1, FIRST_COPIED - 1, FIRST_COPIED, 5 * FIRST_COPIED):
             ids = [ChunkId(number.to_bytes(16, "big")) for number in range(count)]
             known = {one: UnreferencedChunk(since=number // 2) for number, one in enumerate(ids)}

@@ -20,7 +20,7 @@ from tests.head.entries import chunk
 
 
 class _Link:
-    """Notes which chunks are to be read back, and never answers."""
+    """A fake link that records which chunks it is asked to verify and never replies."""
 
     def __init__(self) -> None:
         self.asked: set[bytes] = set()
@@ -31,7 +31,7 @@ class _Link:
 
 
 class _Roster:
-    """Servers that are all well; counts how often it is asked for one."""
+    """A fake roster in which all servers are live. It counts state lookups."""
 
     complete = True
 
@@ -51,7 +51,7 @@ class _Roster:
 
 
 class Turns(SynchronousTestCase):
-    """A server is back after all that it holds was made anew: all of it is too much."""
+    """A server returns after all its chunks were re-replicated, so each has a surplus replica."""
 
     def setUp(self) -> None:
         self.link = _Link()
@@ -74,13 +74,15 @@ class Turns(SynchronousTestCase):
         self.addCleanup(lambda: Deferred.fromCoroutine(self.pruning.stop()))
 
     def test_bounded(self) -> None:
-        """However many they are, a turn looks at some: a leader has to renew its lease (R5)."""
+        """One tick examines a bounded number of chunks, so that the leader can renew its lease
+        (R5).
+        """
         self.pruning.tick()
         self.assertLessEqual(self.roster.asked, 2 * MAX_EXAMINED)
         self.assertEqual(self.link.asked, set())
 
-    def test_all_have_their_turn(self) -> None:
-        """Those behind others that have to wait do not wait for them."""
+    def test_no_starvation(self) -> None:
+        """Throttled chunks do not block the chunks queued behind them."""
         self.work["c"].read_bytes = self.work["d"].read_bytes = 1.0
         for _ in range(5):
             self.pruning.tick()

@@ -1,4 +1,4 @@
-"""Which replicas move, and which one of too many goes."""
+"""Tests for choosing which replicas to move and which surplus replica to remove."""
 
 from __future__ import annotations
 
@@ -25,14 +25,16 @@ def balancing(*held: int, band: float = 0.05) -> RebalancePlan:
 
 class Choices(SynchronousTestCase):
     def test_even(self) -> None:
-        """Within the band around the mean nothing moves."""
+        """No replica moves while all servers are within the band around the mean usage."""
         self.assertTrue(balancing(500, 540, 460).even)
         one = balancing(500, 540, 460)
         self.assertEqual(one.bytes_left, 0)
         self.assertIsNone(one.receiver("c1", 10, ["c1"], RACKS))
 
     def test_one_empty(self) -> None:
-        """An empty server gets from the fullest, until it is within the band."""
+        """An empty server receives replicas from the fullest servers until it is within the
+        band.
+        """
         one = balancing(330, 310, 320, 0)
         self.assertFalse(one.even)
         self.assertEqual(one.givers(), ["c0", "c2", "c1"])
@@ -40,19 +42,23 @@ class Choices(SynchronousTestCase):
         self.assertEqual(one.receiver("c0", 10, ["c0", "c1", "c2"], RACKS), "c3")
 
     def test_one_full(self) -> None:
-        """A server that is too full gives to the emptiest, although that one is within the band."""
+        """An overfull server sends replicas to the emptiest server, even if that is within the
+        band.
+        """
         one = balancing(300, 210, 205, 210)
         self.assertEqual(one.receiver("c0", 10, ["c0"], RACKS), "c2")
 
     def test_racks(self) -> None:
-        """A move that would leave a chunk on fewer racks is none."""
+        """A move that would leave a chunk on fewer racks is not planned."""
         one = balancing(500, 500, 500, 500, 0, 500)
-        self.assertIsNone(one.receiver("c0", 10, ["c0", "c1"], RACKS))  # c4 is in the rack of c1
+        # c4 is in the same rack as c1
+        self.assertIsNone(one.receiver("c0", 10, ["c0", "c1"], RACKS))
         self.assertEqual(one.receiver("c1", 10, ["c0", "c1"], RACKS), "c4")
 
     def test_one_huge(self) -> None:
-        """Where a huge empty server pulls the mean down and can take nothing, as for its rack,
-        those above the mean share all the same."""
+        """Servers above the mean still balance among themselves if a huge empty server lowers the
+        mean but cannot accept the chunk because of its rack.
+        """
         one = RebalancePlan(
             [
                 ServerUsage(name="c0", rack="r0", held_bytes=950, usable_bytes=ROOM),
@@ -64,13 +70,13 @@ class Choices(SynchronousTestCase):
         self.assertEqual(one.receiver("c0", 10, ["c0", "c1"], RACKS), "c3")
 
     def test_no_overshoot(self) -> None:
-        """A chunk so large that the two would only change places stays."""
+        """A chunk is not moved if the move would only swap the usage of the two servers."""
         one = balancing(100, 0, band=0.01)
         self.assertIsNone(one.receiver("c0", 100, ["c0"], RACKS))
         self.assertEqual(one.receiver("c0", 99, ["c0"], RACKS), "c1")
 
-    def test_superfluous(self) -> None:
-        """The fullest goes, unless a rack would go with it."""
+    def test_surplus_replica(self) -> None:
+        """The replica on the fullest server is removed, unless the chunk would lose a rack."""
         use = {"c0": 0.9, "c1": 0.5, "c3": 0.4, "c4": 0.8}
         self.assertEqual(replica_to_remove(["c0", "c1", "c4"], RACKS, use), "c4")
         self.assertEqual(replica_to_remove(["c1", "c4"], RACKS, use), "c4")
@@ -82,9 +88,10 @@ class Choices(SynchronousTestCase):
         st.integers(1, 50),
         st.sampled_from([0.001, 0.05, 0.3]),
     )
-    def test_laws(self, held: list[int], length: int, band: float) -> None:
-        """Moves of one-replica chunks end by themselves, each makes things more even, and none
-        leads to a fuller server; what one move gave, pruning would not give back."""
+    def test_invariants(self, held: list[int], length: int, band: float) -> None:
+        """Rebalancing single-replica chunks terminates, every move goes to an emptier server and
+        evens out usage, and pruning does not undo a move.
+        """
         one = balancing(*held, band=band)
         left = dict(zip(RACKS, held, strict=False))
         for _ in range(6 * ROOM):
@@ -100,7 +107,7 @@ class Choices(SynchronousTestCase):
             self.assertLessEqual(left[receiver], before[0])
             one.move(giver, receiver, length)
             use = {name: size / ROOM for name, size in left.items()}
-            use[giver] += length / ROOM  # both have it now
+            use[giver] += length / ROOM  # both servers now hold the chunk
             if RACKS[giver] == RACKS[receiver] and use[giver] > use[receiver]:
                 self.assertEqual(replica_to_remove([giver, receiver], RACKS, use), giver)
         else:

@@ -1,4 +1,4 @@
-"""The repair plan: what is copied first, to where, from where, and how much at once."""
+"""Tests for the re-replication plan: priority, targets, sources and throttling."""
 
 from __future__ import annotations
 
@@ -93,19 +93,23 @@ def copies(deficits: list[Deficit], **more: object) -> list[PlannedCopy]:
 
 class Order(SynchronousTestCase):
     def test_fewest_replicas_first(self) -> None:
-        """Chunks on one replica come first, then those on one rack, then the oldest need."""
+        """Chunks with one replica are copied first, then chunks on one rack, then the longest
+        waiting.
+        """
         two, one = deficit(1, "c0", "c1"), deficit(2, "c0")
         same_rack, later = deficit(3, "c0", "c3"), deficit(4, "c1", "c2")
         found = [copy.deficit for copy in copies([two, later, one, same_rack])]
         self.assertEqual(found, [one, same_rack, two, later])
 
     def test_leaving_replicas_count(self) -> None:
-        """A replica on a server that is being drained is still one: others are more urgent."""
+        """A replica on a draining server still counts, which makes its chunk less urgent."""
         moving, two = deficit(1, "c0", "c1", leaving=("c2",)), deficit(2, "c0", "c1")
         self.assertEqual([copy.deficit for copy in copies([moving, two])], [two, moving])
 
     def test_changed_urgency(self) -> None:
-        """A chunk that lost one more replica overtakes; one whose copy failed goes to the end."""
+        """A chunk moves ahead when it loses another replica, and to the back when its copy
+        fails.
+        """
         order = Deficits()
         first, second, third = (deficit(number, "c0", "c1") for number in (1, 2, 3))
         for one in (first, second, third):
@@ -123,25 +127,25 @@ class Order(SynchronousTestCase):
 
 class Limits(SynchronousTestCase):
     def test_no_source(self) -> None:
-        """What no live server has cannot be copied, and is told."""
+        """A chunk with no replica on a live server is reported as stuck."""
         lost, silent = deficit(1), deficit(2, "c0")
         found = planned([lost, silent], live=set(RACKS) - {"c0"})
         self.assertEqual(found.copies, [])
         self.assertEqual(found.stuck, [silent.record.chunk.id, lost.record.chunk.id])
 
     def test_lost_do_not_hold_up_others(self) -> None:
-        """However many are lost for good, what can be repaired is."""
+        """Any number of lost chunks does not block the repair of other chunks."""
         lost = [deficit(number) for number in range(MAX_EXAMINED + 1)]
         found = planned([*lost, deficit(MAX_EXAMINED + 7, "c0")])
         self.assertEqual(len(found.copies), 1)
 
-    def test_short_turns(self) -> None:
-        """However much there is to do, one turn leaves most of it to the next."""
+    def test_work_per_tick_is_bounded(self) -> None:
+        """One tick plans a bounded number of copies, however large the backlog is."""
         found = planned([deficit(number, "c0") for number in range(4 * MAX_TRIED)])
         self.assertEqual(len(found.copies), MAX_TRIED)
 
     def test_no_target(self) -> None:
-        """A chunk that all have cannot be had once more, and does not hold up others."""
+        """A chunk that every server already holds is stuck, and does not block other chunks."""
         everywhere = deficit(1, *RACKS, replication=9)
         other = deficit(2, *sorted(RACKS)[:5], replication=9)
         found = planned([everywhere, other])
@@ -149,16 +153,18 @@ class Limits(SynchronousTestCase):
         self.assertEqual([copy.target for copy in found.copies], ["c5"])
 
     def test_not_ready(self) -> None:
-        """What was published a moment ago may only not have been reported yet."""
+        """A newly published chunk is not copied, because its replicas may not have been reported
+        yet.
+        """
         self.assertEqual(copies([deficit(1, "c0", ready_at=NOW + 1)]), [])
 
-    def test_under_way(self) -> None:
-        """A chunk that is being copied is not ordered again."""
+    def test_copy_in_flight(self) -> None:
+        """No second copy is planned for a chunk that is already being copied."""
         one = deficit(1, "c0")
         self.assertEqual(copies([one], running={one.record.chunk.id}), [])
 
     def test_write_limit(self) -> None:
-        """A server gets no more than it may write, the last chunk whole."""
+        """Copies to a server stop at its write budget, which only the last chunk may exceed."""
         work = allowance()
         for name in RACKS:
             work[name].write_bytes = 250 if name == "c1" else 0
@@ -167,14 +173,14 @@ class Limits(SynchronousTestCase):
         self.assertEqual([copy.target for copy in found], ["c1"] * 3)
 
     def test_read_limit(self) -> None:
-        """A server that has read enough is not read from; another holder is."""
+        """When a server has used up its read budget, another holder is used as the source."""
         work = allowance()
         work["c0"].read_bytes = 0
         found = copies([deficit(1, "c0", "c1"), deficit(2, "c0")], work=work)
         self.assertEqual([copy.sources[0] for copy in found], ["c1"])
 
     def test_last_replica(self) -> None:
-        """Chunks on their last replica are copied four times as fast; others as ever."""
+        """Chunks with one replica left are copied at four times the normal rate."""
         work = allowance(1000)
         last = [deficit(number, "c0", length=100) for number in range(50)]
         others = [deficit(number, "c1", "c2", length=100) for number in range(50, 100)]
@@ -184,14 +190,16 @@ class Limits(SynchronousTestCase):
         self.assertEqual(read["c1"] + read["c2"], 2 * 1000 / 100)
 
     def test_suspect_source(self) -> None:
-        """A server that may fail is read from where there is no other, however busy that is."""
+        """A suspect server is the first source only if there is no other holder, however busy."""
         work = allowance()
         work["c1"].read_bytes = 1
         found = copies([deficit(1, "c0", "c1"), deficit(2, "c0")], work=work, suspect={"c0"})
         self.assertEqual(sorted(copy.sources for copy in found), [("c0",), ("c1", "c0")])
 
     def test_spread(self) -> None:
-        """Many chunks on the same servers are read from all of these, and go to many."""
+        """Copies of chunks with the same holders are spread over all holders and several
+        targets.
+        """
         found = copies([deficit(number, "c0", "c1") for number in range(60)])
         self.assertEqual({copy.sources[0] for copy in found}, {"c0", "c1"})
         self.assertEqual({copy.target for copy in found}, {"c2", "c5"})
@@ -211,15 +219,16 @@ class Laws(SynchronousTestCase):
         st.dictionaries(st.sampled_from(sorted(RACKS)), st.integers(0, 100_000)),
         st.integers(),
     )
-    def test_laws(
+    def test_invariants(
         self,
         chunks: list[tuple[set[str], int]],
         live: set[str],
         allowed: dict[str, int],
         seed: int,
     ) -> None:
-        """A target never has the chunk already, is never overloaded, and goes to another rack
-        where one has room; sources are live holders; nobody exceeds what it may by a chunk."""
+        """A target never holds the chunk already, is never overloaded, and is in a new rack if
+        possible. Sources are live holders. No server exceeds its budget by a whole chunk.
+        """
         deficits = []
         for number, (held, leaving) in enumerate(chunks):
             names = sorted(held)
@@ -250,7 +259,7 @@ class Laws(SynchronousTestCase):
     @settings(max_examples=20, deadline=None, database=None)
     @given(st.lists(st.integers(1, 3), min_size=1, max_size=50), st.integers())
     def test_all_is_planned(self, counts: list[int], seed: int) -> None:
-        """With room and allowance for all, every chunk that can be repaired is, in one plan."""
+        """With enough free space and budget, one plan covers every repairable chunk."""
         names = sorted(RACKS)
         deficits = [
             deficit(number, *names[:count], replication=4) for number, count in enumerate(counts)

@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.head.inline.replay`, and for what is lacking in the log as well."""
+"""Tests for :mod:`filegrid.head.inline.replay`, including data that the log has also lost."""
 
 from __future__ import annotations
 
@@ -43,7 +43,9 @@ class Recalls(SynchronousTestCase):
         return content_id
 
     def crashed(self, first: int = 1) -> tuple[Journal, Namespace]:
-        """A log from the entry `first` on, and the state as a crash leaves it on disk."""
+        """Return a log that starts at entry `first`, and the namespace as a crash leaves it on
+        disk.
+        """
         log = Journal.open(self.disk, "/head/log", LogSizes(segment_bytes=1))
         log.begin_at(first)
         for entry in self.driver.log[first - 1 :]:
@@ -53,10 +55,12 @@ class Recalls(SynchronousTestCase):
         return log, Namespace(database)
 
     def test_after_a_crash(self) -> None:
-        """The state has all that waits, and nothing that does not; copies as well."""
+        """Replay restores the unflushed inline data, including that of copies, and no other
+        data.
+        """
         first, removed, settled = (self.put(path) for path in ("/first", "/removed", "/settled"))
         self.driver.copy("/first", target="/copy")
-        self.put("/other", first)  # refused: this content was published before
+        self.put("/other", first)  # rejected: this content id was already published
         self.driver.remove("/removed", now=True)
         self.driver.purge()
         stored = wire.ChunkRef(id=self.driver.new_id(), length=8, digest=digest_of(b"/settled"))
@@ -64,19 +68,20 @@ class Recalls(SynchronousTestCase):
         self.driver.once(settle=journal.Settle(settled=[one], replication=3))
         last = self.put("/last")
         log, state = self.crashed()
-        self.assertEqual(state.count_missing(), 1)  # the copy had the first one written
+        self.assertEqual(state.count_missing(), 1)  # copying the first file persisted its data
         self.assertEqual(replay_inline(log, state), 0)
         copy = state.stat("/copy").content_id
         found = [state.data_of(one, 0) for one in (first, copy, last, removed, settled)]
         self.assertEqual(found, [b"/first", b"/first", b"/last", None, None])
         self.assertEqual(len(state.unflushed(state.unflushed_keys())), 3)
-        self.assertEqual(state.checkpoint(), len(self.driver.log) - 1)  # the last is needed there
+        # the last entry must stay in the log
+        self.assertEqual(state.checkpoint(), len(self.driver.log) - 1)
         state.persist_inline()
         self.assertEqual(state.checkpoint(), len(self.driver.log))
         self.assertEqual(Namespace(self.disk.database("/head/names.db")).count_missing(), 0)
 
-    def test_came_again(self) -> None:
-        """A client that got no answer sends the same once more: each content counts once."""
+    def test_retried_command(self) -> None:
+        """Inline data counts once even if a client's retries put it in the log several times."""
         early, again = self.put("/early"), self.put("/again")
         repeated = self.driver.log[-1].command
         for _ in range(2):
@@ -89,7 +94,7 @@ class Recalls(SynchronousTestCase):
         self.assertEqual(found, [b"/early", b"/again"])
 
     def test_other_digest(self) -> None:
-        """Nobody passes a chunk of parts off as contents that were refused."""
+        """A chunk made of extents cannot be passed off as the inline data of a rejected command."""
         early, forged = self.put("/early"), self.driver.new_id()
         base = self.driver.put("/long", self.driver.new_chunk()).node
         self.put("/no/folder", forged)
@@ -109,7 +114,7 @@ class Recalls(SynchronousTestCase):
         self.assertEqual((replay_inline(log, state), state.data_of(early, 0)), (0, b"/early"))
 
     def test_lost(self) -> None:
-        """What the log has lost as well is missing, and said to be; all else is there."""
+        """Inline data that the log has also lost is reported as missing; the rest is restored."""
         lost, kept = self.put("/lost"), self.put("/kept")
         self.driver.put("/long", long := self.driver.new_chunk())
         log, state = self.crashed(first=len(self.driver.log) - 1)

@@ -35,10 +35,10 @@ from tests.head.manual_threads import SteppedThreads, runtime_of
 
 
 class LedgerTestCase(unittest.SynchronousTestCase):
-    """A head that is its own majority: what is durable is committed."""
+    """A single head, which is its own quorum: an entry is committed as soon as it is durable."""
 
     def setUp(self) -> None:
-        # So that tests step all that is done.
+        # Run all work on the stepped threads, so that tests control every step.
         self.patch(state_executor, "is_cheap", lambda _: False)
         self.disk = SimulatedDisk(random.Random(1))
         self.disk.make_folders("/node")
@@ -91,7 +91,7 @@ class LedgerTestCase(unittest.SynchronousTestCase):
         )
 
     def begin(self, command: journal.Command) -> Deferred[journal.Outcome]:
-        """In a turn of its own."""
+        """Propose `command` in a reactor iteration of its own."""
         proposed = Deferred.fromCoroutine(self.ledger.propose(command))
         self.clock.advance(0)
         return proposed
@@ -109,8 +109,8 @@ class Groups(LedgerTestCase):
         self.assertEqual(entry.command.barrier.leader, "head-1")
         self.assertEqual(self.log.commit_index, 3)
 
-    def test_turn(self) -> None:
-        """What comes in one turn becomes one group, also where nothing is being written."""
+    def test_group_per_iteration(self) -> None:
+        """Commands proposed in one reactor iteration form one group, even if the log is idle."""
         proposed = [
             Deferred.fromCoroutine(self.ledger.propose(self.command(sequence)))
             for sequence in range(1, 4)
@@ -121,7 +121,7 @@ class Groups(LedgerTestCase):
         self.assertEqual(self.groups, [[4, 5, 6]])
 
     def test_group(self) -> None:
-        """What comes while the log is being written becomes one group."""
+        """Commands proposed during a log write form one group."""
         self.threads.stepped = True
         first = self.begin(self.command(1))
         others = [self.begin(self.command(sequence)) for sequence in range(2, 10)]
@@ -136,7 +136,9 @@ class Groups(LedgerTestCase):
         self.assertEqual(self.groups, [[4], [*range(5, 13)]])
 
     def test_pipeline(self) -> None:
-        """Groups are written while those before them are applied, and applied in their order."""
+        """A group is written while earlier groups are being applied, and groups are applied in
+        order.
+        """
         self.threads.stepped = True
         first = self.begin(self.command(1))
         second = self.begin(self.command(2))
@@ -156,7 +158,7 @@ class Groups(LedgerTestCase):
         self.successResultOf(third)
 
     def test_bounded_groups(self) -> None:
-        """A group ends with the entry that fills it, by number or by bytes."""
+        """A group ends with the entry that reaches the entry limit or the byte limit."""
         self.patch(ledger_module, "MAX_GROUP_ENTRIES", 3)
         self.patch(ledger_module, "MAX_GROUP_BYTES", 1000)
         self.threads.stepped = True
@@ -168,7 +170,7 @@ class Groups(LedgerTestCase):
         self.assertEqual(self.groups, [[4], [5, 6, 7], [8, 9], [10, 11]])
 
     def test_busy(self) -> None:
-        """Above a number of waiting changes callers are told when to come back (R23)."""
+        """When too many changes are queued, callers get Busy with a retry delay (R23)."""
         self.patch(ledger_module, "MAX_WAITING", 3)
         self.threads.stepped = True
         for sequence in range(1, 5):  # one is being written, three wait
@@ -176,9 +178,10 @@ class Groups(LedgerTestCase):
         error = self.failureResultOf(self.begin(self.command(5)), Busy).value
         self.assertGreater(error.retry_after_seconds, 0)
 
-    def test_own(self) -> None:
-        """What the head itself has to log goes through though clients keep it busy: that a server
-        died, or what is to be removed."""
+    def test_internal_commands_bypass_backpressure(self) -> None:
+        """The head's own commands, such as a server's death or a removal, are accepted even when
+        clients have filled the queue.
+        """
         self.patch(ledger_module, "MAX_WAITING", 3)
         self.threads.stepped = True
         for sequence in range(1, 5):
@@ -186,8 +189,8 @@ class Groups(LedgerTestCase):
         self.assertNoResult(self.begin(journal.Command(note=journal.Note())))
         self.assertNoResult(self.begin(journal.Command(client="head-1", settle=journal.Settle())))
 
-    def test_withdrawn(self) -> None:
-        """A change whose caller has gone is not begun, unless it is on its way already."""
+    def test_cancelled(self) -> None:
+        """A cancelled change is dropped unless it is already being written."""
         self.threads.stepped = True
         first, second = self.begin(self.command(1)), self.begin(self.command(2))
         third = self.begin(self.command(3))
@@ -201,8 +204,8 @@ class Groups(LedgerTestCase):
         self.assertEqual(self.groups, [[4], [5]])
         self.assertEqual(self.namespace.stat("/1").path, "/1")
 
-    def test_again(self) -> None:
-        """A retry of a change is applied once, and gets the same answer (R10)."""
+    def test_retry(self) -> None:
+        """A retried change is applied once and returns the same result (R10)."""
         first = self.successResultOf(self.begin(self.command(1)))
         self.assertEqual(self.successResultOf(self.begin(self.command(1))), first)
         fault = self.successResultOf(self.begin(self.command(2, "/1")))
@@ -210,8 +213,8 @@ class Groups(LedgerTestCase):
 
 
 class Little(LedgerTestCase):
-    def test_at_once(self) -> None:
-        """What few wait for is applied without another thread, as soon as a majority has it."""
+    def test_applied_on_reactor_thread(self) -> None:
+        """Cheap entries are applied on the reactor thread as soon as they are committed."""
         self.patch(state_executor, "is_cheap", is_cheap)
         self.patch(state_executor, "MAX_APPLIED_PER_TICK", 2)
         self.threads.stepped = True
@@ -219,10 +222,10 @@ class Little(LedgerTestCase):
         self.threads.step("journal")
         self.successResultOf(few)
         many = [self.begin(self.command(sequence)) for sequence in range(2, 6)]
-        self.threads.step("journal")  # the first of them had nobody to wait for
+        self.threads.step("journal")  # the first was written alone, since the log was idle
         self.successResultOf(many[0])
         self.threads.step("journal")
-        self.successResultOf(many[2])  # which go on now, beside the last one
+        self.successResultOf(many[2])  # two are applied per tick, so the last one waits
         self.assertNoResult(many[3])
         self.clock.advance(0)
         self.successResultOf(many[3])
@@ -232,13 +235,14 @@ class Little(LedgerTestCase):
         self.threads.step("state")
         self.successResultOf(deep)
 
-    def test_copy_given_up(self) -> None:
-        """Nothing is applied beside another thread that still writes for a copy of the state, also
-        where nobody waits for that any more."""
+    def test_cancelled_database_copy(self) -> None:
+        """No entry is applied while another thread is still writing for a database copy, even if
+        the copy has been cancelled.
+        """
         self.patch(state_executor, "is_cheap", is_cheap)
         self.threads.stepped = True
         copy = Deferred.fromCoroutine(self.log.complete_database().__aenter__())
-        self.threads.step("journal")  # has looked whether there is room
+        self.threads.step("journal")  # the free space check has run
         copy.cancel()
         self.failureResultOf(copy)
         change = self.begin(self.command(1))
@@ -249,7 +253,9 @@ class Little(LedgerTestCase):
         self.successResultOf(change)
 
     def test_committed_together(self) -> None:
-        """Who asks sees it at once; other threads, and the next start, see it soon."""
+        """A change is visible at once on the same connection, and to other threads and the next
+        start after a short delay.
+        """
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
         self.patch(state_executor, "is_cheap", is_cheap)
         self.successResultOf(self.begin(self.command(1)))
@@ -264,9 +270,10 @@ class Little(LedgerTestCase):
             self.assertRaises(NoSuchPath, other.stat, "/3")
             self.assertEqual(self.namespace.stat("/3").path, "/3")
 
-    def test_more_come(self) -> None:
-        """A transaction waits for entries that are on their way, but not for long, nor after the
-        last of them."""
+    def test_transaction_waits_for_pending_entries(self) -> None:
+        """A transaction stays open briefly while more entries are in flight, and commits right
+        after the last one.
+        """
         self.patch(state_executor, "is_cheap", is_cheap)
         self.majority = False
         for sequence in (1, 2, 3):
@@ -283,8 +290,10 @@ class Little(LedgerTestCase):
             self.assertEqual(written_after(5), 4)
             self.assertEqual(written_after(6), 6)
 
-    def test_not_written(self) -> None:
-        """Where the disk does not take it this head ends, whoever came upon that."""
+    def test_failed_transaction_is_fatal(self) -> None:
+        """The head stops if the transaction cannot be written, whether a timer or a read triggered
+        the write.
+        """
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
         self.patch(state_executor, "is_cheap", is_cheap)
         for come_upon in (
@@ -302,8 +311,9 @@ class Little(LedgerTestCase):
             self.start(epoch=2)
 
     def test_failed_read(self) -> None:
-        """SQLite takes a whole transaction back where a read fails in it: those who ask fail alone,
-        and where it befalls the next change this head ends."""
+        """A failed read makes SQLite roll back the whole transaction. In a query, only that query
+        fails; while applying a change, the failure stops the head.
+        """
         self.patch(state_executor, "HOLD_SECONDS", 0.1)
         self.patch(state_executor, "is_cheap", is_cheap)
         self.successResultOf(self.begin(self.command(1)))
@@ -319,7 +329,10 @@ class Little(LedgerTestCase):
         self.assertEqual(self.namespace.stat("/2").path, "/2")
 
     def take_long(self, waits: Iterable[int]) -> None:
-        """:param waits: what the system counts."""
+        """Make applying entries slow.
+
+        :param waits: the successive values that ``count_waits`` returns.
+        """
         self.patch(state_executor, "is_cheap", is_cheap)
         self.patch(state_executor, "count_waits", Mock(side_effect=waits))
         apply = self.namespace.apply
@@ -331,7 +344,9 @@ class Little(LedgerTestCase):
         self.patch(self.namespace, "apply", slow)
 
     def test_busy_processor(self) -> None:
-        """Where others use it, to change threads does not help."""
+        """Entries stay on the reactor thread if CPU contention caused a delay, since another thread
+        would not help.
+        """
         self.take_long(repeat(0))
         self.successResultOf(self.begin(self.command(1)))
         self.threads.stepped = True
@@ -340,7 +355,9 @@ class Little(LedgerTestCase):
         self.successResultOf(later)
 
     def test_slow_disk(self) -> None:
-        """Where little took long once, the thread that renews the lease does it no more (R5)."""
+        """After the disk delays a cheap entry, entries are kept off the thread that renews the
+        lease for a while (R5).
+        """
         self.take_long(count())
         self.successResultOf(self.begin(self.command(1)))
         self.threads.stepped = True
@@ -357,7 +374,9 @@ class Little(LedgerTestCase):
 
 class Times(LedgerTestCase):
     def test_log_time(self) -> None:
-        """Log time advances by what has elapsed, and goes on from there in the next term (R9)."""
+        """Log time advances with elapsed time, and the next term continues from its last value
+        (R9).
+        """
         self.clock.advance(2.5)
         self.successResultOf(self.begin(self.command(1)))
         self.clock.advance(1)
@@ -372,8 +391,8 @@ class Times(LedgerTestCase):
         command = self.journal.read(self.journal.last_index, 1)[0].entry.command
         self.assertEqual((command.log_time_ms, command.wall_ms), (2750, 10**12))
 
-    def test_asleep(self) -> None:
-        """It stands still while the leader does not run."""
+    def test_suspended_leader(self) -> None:
+        """Log time does not advance while the leader is suspended."""
         for _ in range(10):
             self.clock.advance(1)
             self.assertEqual(self.ledger.log_time_ms, round(self.clock.seconds() * 1000))
@@ -383,7 +402,7 @@ class Times(LedgerTestCase):
 
 class Restarts(LedgerTestCase):
     def test_roll_forward(self) -> None:
-        """What the log has and the state has not is applied at the start (R8)."""
+        """Entries that are in the log but not in the database are applied at startup (R8)."""
         self.threads.stepped = True
         lost = self.begin(self.command(1))
         self.threads.step("journal")
@@ -396,7 +415,7 @@ class Restarts(LedgerTestCase):
         self.assertEqual(self.successResultOf(self.begin(self.command(1))).node.path, "/1")
 
     def test_checkpoint(self) -> None:
-        """The log is cut below what was made durable without it, and nothing is lost (R8)."""
+        """The log is truncated only below the checkpoint, so a crash loses nothing (R8)."""
         self.sizes = LogSizes(segment_bytes=64, checkpoint_entries=20, segments=1000)
         self.start(epoch=2)
         for sequence in range(1, 31):
@@ -406,9 +425,10 @@ class Restarts(LedgerTestCase):
         self.start(epoch=3)
         self.assertEqual(len(self.namespace.list_folder("/", "", 100).nodes), 30)
 
-    def test_no_room(self) -> None:
-        """Where the disk has no room for what was applied the head goes on, and says so once: the
-        log keeps it, and is cut once there is room (R22)."""
+    def test_disk_full(self) -> None:
+        """If the disk has no space for a checkpoint, the head logs that once and keeps running. The
+        log keeps the entries and is truncated once there is space (R22).
+        """
         self.patch(namespace, "WRITE_BACK_ROWS", 1)
         self.sizes = LogSizes(segment_bytes=64, checkpoint_entries=1, segments=1000)
         disk, capacity_bytes = self.disk, self.disk.capacity_bytes
@@ -424,7 +444,7 @@ class Restarts(LedgerTestCase):
         self.assertGreater(self.journal.first_index, 5)
 
     def test_long_entries(self) -> None:
-        """It is cut sooner where its entries are long."""
+        """The log is truncated sooner if its entries are large."""
         for segments, is_cut in ((1000, False), (4, True)):
             self.sizes = LogSizes(segment_bytes=64, checkpoint_entries=1000, segments=segments)
             self.start(epoch=segments)
@@ -438,7 +458,7 @@ class Ends(LedgerTestCase):
         self.ledger.end(NotLeader("this head leads no more"))
 
     def test_waiting(self) -> None:
-        """What was not begun when the term ended is refused for sure; nothing more is taken."""
+        """When the term ends, queued changes and new changes fail with NotLeader."""
         self.ledger.pause()
         waiting = [self.begin(self.command(sequence)) for sequence in range(1, 4)]
         self.assertNoResult(waiting[0])
@@ -450,7 +470,7 @@ class Ends(LedgerTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.ledger.drained()))
 
     def test_one_error(self) -> None:
-        """All are told the same, and that keeps nothing of any of them."""
+        """The error that all callers share does not accumulate their tracebacks."""
         self.ledger.pause()
         waiting = [self.begin(self.command(sequence)) for sequence in range(1, 50)]
         self.end()
@@ -460,7 +480,7 @@ class Ends(LedgerTestCase):
             self.assertLess(len([*traceback.walk_tb(error.__traceback__)]), 10)
 
     def test_in_the_log(self) -> None:
-        """What is in the log may yet be committed, and its callers are told no less than that."""
+        """A logged change may still be committed, so its caller gets Unavailable, not NotLeader."""
         self.majority = False
         change = self.begin(self.command(1))
         self.assertNoResult(change)
@@ -473,7 +493,7 @@ class Ends(LedgerTestCase):
         self.assertEqual(self.namespace.stat("/1").path, "/1")
 
     def test_being_written(self) -> None:
-        """What is on its way to the disk is in the log for all that anybody knows."""
+        """A change that is being written when the term ends is treated as already logged."""
         self.threads.stepped = True
         written, waiting = self.begin(self.command(1)), self.begin(self.command(2))
         self.end()
@@ -486,14 +506,14 @@ class Ends(LedgerTestCase):
         self.assertEqual(self.log.last_index, 4)
 
     def test_twice(self) -> None:
-        """A term ends once, whatever is said afterwards; the first reason stays."""
+        """Ending a term a second time has no effect; the first reason is kept."""
         self.end()
         self.ledger.end(NotLeader("another reason"))
         error = self.failureResultOf(self.begin(self.command(1)), NotLeader).value
         self.assertIn("leads no more", str(error))
 
     def test_pause(self) -> None:
-        """Pausing finishes what was begun."""
+        """Pausing completes the changes in flight and starts no others."""
         self.threads.stepped = True
         begun, waiting = self.begin(self.command(1)), self.begin(self.command(2))
         self.ledger.pause()
@@ -504,7 +524,7 @@ class Ends(LedgerTestCase):
         self.assertEqual(self.threads.waiting("journal"), 0)
 
     def test_full(self) -> None:
-        """With a majority cut off no more is taken than a bound (R23)."""
+        """The number of uncommitted changes is bounded while the quorum is unreachable (R23)."""
         self.patch(ledger_module, "MAX_UNANSWERED", 3)
         self.majority = False
         for sequence in range(1, 4):
@@ -512,7 +532,7 @@ class Ends(LedgerTestCase):
         self.failureResultOf(self.begin(self.command(4)), Busy)
 
     def test_cancelled_in_the_log(self) -> None:
-        """An outcome for which nobody waits any more troubles nobody."""
+        """A change that is cancelled after it was logged is still applied, without an error."""
         self.majority = False
         change = self.begin(self.command(1))
         change.cancel()
@@ -523,22 +543,25 @@ class Ends(LedgerTestCase):
 
 
 class Failures(LedgerTestCase):
-    def test_unforeseen(self) -> None:
-        """Whatever keeps a leader from writing its log, it ends: it would go on to renew its lease,
-        and nothing could be changed."""
+    def test_unexpected_error(self) -> None:
+        """Any error in writing the log stops the leader, which would otherwise keep renewing its
+        lease while unable to make changes.
+        """
         self.patch(self.journal, "append", Mock(side_effect=MemoryError))
         self.failureResultOf(self.begin(self.command(1)), Unavailable)
         self.assertEqual(len(self.fatal), 1)
         self.failureResultOf(self.begin(self.command(2)), NotLeader)
 
-    def test_no_entry(self) -> None:
-        """Likewise where no entry can be made of a change."""
+    def test_entry_cannot_be_built(self) -> None:
+        """The leader stops if it cannot build a log entry for a change."""
         self.patch(self.ledger, "_wall_seconds", lambda: float("inf"))
         self.failureResultOf(self.begin(self.command(1)), NotLeader)
         self.assertEqual(len(self.fatal), 1)
 
     def test_journal_fails(self) -> None:
-        """When the log cannot be synced the head stops; each caller hears what is true (R16)."""
+        """If the log cannot be synced, the head stops, and each caller's error shows whether its
+        change may have been written (R16).
+        """
         self.threads.stepped = True
         written = self.begin(self.command(1))
         waiting = self.begin(self.command(2))
@@ -551,7 +574,7 @@ class Failures(LedgerTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.ledger.drained()))
 
     def test_state_fails(self) -> None:
-        """When the state cannot follow the log the head exits; nobody is told that it was done."""
+        """If a logged entry cannot be applied, the head stops without acknowledging the change."""
         self.threads.stepped = True
         first = self.begin(self.command(1))
         self.patch(self.namespace, "apply", lambda entries: 1 // 0)
