@@ -1,7 +1,8 @@
-"""One simulated run: a grid, its clients, a storm of misfortune, a calm, and the promises.
+"""Run one simulation: start a grid and its clients, inject faults, and check the invariants.
 
-All of it follows from the scenario and the seed. In the storm anything may be refused, and nothing
-that was promised may be broken; in the calm everything must heal within a stated time.
+The scenario and the seed determine the whole run. During the fault phase any request may be
+refused, but no invariant may be violated. In the recovery phase the grid must heal within a stated
+time.
 """
 
 from __future__ import annotations
@@ -42,10 +43,11 @@ TOLD_LINES = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """How a run ended.
+    """The outcome of a simulation run.
 
-    :ivar promise: the first that was broken, or empty; :ivar detail: how.
-    :ivar told: what happened last before.
+    :ivar promise: the first invariant that was violated, or an empty string.
+    :ivar detail: a description of the violation.
+    :ivar told: the last lines of the trace before the violation.
     """
 
     seed: int
@@ -75,8 +77,10 @@ class Campaign:
     """
 
     def __new__(cls, *_: object) -> Campaign:
-        """What an earlier run has left goes now, and all later collections pass over the rest: of
-        this run nothing may be among it, or it would stay for good."""
+        """Collect the garbage of earlier runs, then freeze the surviving objects.
+
+        This happens before the run allocates anything, because frozen objects are never collected.
+        """
         gc.collect()
         gc.freeze()
         return super().__new__(cls)
@@ -103,7 +107,7 @@ class Campaign:
         self._checkers: list[Checker] = []
 
     def run(self) -> Result:
-        """From the beginning to the end, or to the first broken promise."""
+        """Run the simulation to its end or to the first invariant violation."""
         promise = detail = ""
         try:
             self.begin()
@@ -130,11 +134,11 @@ class Campaign:
         )
 
     def begin(self) -> None:
-        """Start the grid, put the clients to work, and let the strikes come when they will."""
+        """Start the grid and the clients, and schedule the faults."""
         self.grid.start()
         for machine in self.grid.chunk_servers:
             self.world.furnish(machine)
-        self.grid.advance(1)  # until everybody knows that everybody has a vote
+        self.grid.advance(1)  # until every head knows that all heads are voters
         self._add_actors()
         drill = self.scenario.drill or self.world.rng("drill").choice([*DRILLS])
         kinds = (*CHECKERS, DRILLS[drill])
@@ -162,8 +166,8 @@ class Campaign:
         world.client_names = [one.name for one in actors]
 
     def finish(self) -> None:
-        """Mend everything; then all must heal, and all promises must have been kept."""
-        # Heads of the first release restart then, and would forget whose disk went back.
+        """Clear all faults, wait for the grid to recover, and run the final checks."""
+        # Clearing the faults restarts 0.1.0 heads, which would forget whose disk was rolled back.
         self.pass_time(self.world.calm_seconds, self.misfortune.control.may_strike)
         self.world.calm = True
         self.misfortune.heal()
@@ -177,23 +181,23 @@ class Campaign:
     async def _calm_down(self, working: Sequence[Deferred[None]]) -> None:
         waiting = "the clients are still waiting"
         await self.world.becomes(waiting, lambda: all(one.called for one in working))
-        await self.world.becomes("nobody leads", lambda: self.grid.leader() is not None)
+        await self.world.becomes("there is no leader", lambda: self.grid.leader() is not None)
         await self.operators.settle()
-        await self.world.becomes("not all heads have a vote", self.world.all_heads_vote)
+        await self.world.becomes("not all heads are voters", self.world.all_heads_vote)
         await self.world.becomes("a disk is lost", self._all_disks_are_here)
 
     def close(self) -> None:
-        """The run is over, in whatever way."""
+        """Close the checkers and stop the grid, however the run ended."""
         for checker in self._checkers:
             checker.close()
         self.grid.end()
 
-    # Time.
+    # Simulated time.
 
     def pass_time(self, seconds: float, until: Callable[[], bool] = lambda: False) -> None:
-        """Event by event, with a look at the promises after each.
+        """Advance the clock one event at a time, and check the invariants after each event.
 
-        :raises Broken: where one of them does not hold.
+        :raises InvariantViolation: if an invariant does not hold.
         """
         clock, event = self.grid.clock, self.world.trace.event
         looks = [one.look for one in self._checkers if type(one).look is not Checker.look]
@@ -215,7 +219,7 @@ class Campaign:
             clock.advance_to(end)
 
     def ask(self, work: Coroutine[Deferred[Any], Any, Any]) -> Any:
-        """Let time pass until the coroutine ends; its result or its error."""
+        """Advance the clock until the coroutine ends, and return its result or raise its error."""
         outcome: list[Any] = []
         Deferred.fromCoroutine(work).addBoth(outcome.append)
         self.pass_time(2 * self.world.calm_seconds, lambda: bool(outcome))
@@ -223,7 +227,7 @@ class Campaign:
             raise Broken(HEALING, f"no answer in {2 * self.world.calm_seconds:g} s")
         if isinstance(outcome[0], Failure):
             if outcome[0].check(GridError):
-                raise Broken(HEALING, f"after the storm: {outcome[0].value}")
+                raise Broken(HEALING, f"after the fault phase: {outcome[0].value}")
             outcome[0].raiseException()
         return outcome[0]
 

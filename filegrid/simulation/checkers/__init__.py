@@ -1,4 +1,4 @@
-"""The promises of a grid, each watched by an object of its own."""
+"""Invariant checkers for the simulator, one for each module."""
 
 from __future__ import annotations
 
@@ -31,8 +31,9 @@ CHECKERS = (
     *(OneLeader, Led, OneByOne, Epochs, Enduring, Kept, ReadBack, Quiet, Acknowledged, Guarded),
     *(Ticketed, Linearizable, LogOrder, Told, Bounded, Alike, Redundant, Thrift, Restorable),
 )
-"""In the order in which they judge in the end; `Bounded` sends the clients away."""
+"""The checkers, in the order of their final checks. `ResourceLeaksChecker` closes the clients."""
 
 DRILLS = {drill.__name__: drill for drill in (Undisturbed, Heard, Apart, Prompt, Resumed)}
-"""Each makes trouble of its own once all is well, and judges how the grid takes it. That takes as
-long as the storm of a short run: every run has one of them."""
+"""Checkers that inject a fault of their own into the recovered grid. A drill takes as long as the
+fault phase of a short run, so each run has only one.
+"""

@@ -1,4 +1,4 @@
-"""What somebody without any right gets to know, or can change."""
+"""Check that a client without permissions can neither read nor change anything."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from filegrid.simulation.checkers.checker import Checker
 from filegrid.simulation.violation import RIGHTS_PROMISE
 
 MAX_FILES = 20
-"""That are asked for; each takes a moment."""
+"""The maximum number of files to request; each one takes some time."""
 
 
 class Guarded(Checker):
-    """In the end a stranger asks for everything, in a grid where only others have rights.
+    """Invariant: once grants exist, a client that has none is denied every request.
 
-    That somebody with few rights has no more than those sees the guest himself.
+    The restricted client itself checks that limited permissions are not exceeded.
     """
 
     promise = RIGHTS_PROMISE
@@ -37,8 +37,8 @@ class Guarded(Checker):
         for file in known[:MAX_FILES]:
             guess = Manifest(content_id=file.content_id, knows_parts=True)
             await self._refused(f"the chunks of {file.path}", session.call(guess, ManifestPage))
-            await self._refused(f"read {file.path}", stranger.read_bytes(file.path))
-            await self._refused(f"remove {file.path}", stranger.remove(file.path))
+            await self._refused(f"permission to read {file.path}", stranger.read_bytes(file.path))
+            await self._refused(f"permission to remove {file.path}", stranger.remove(file.path))
         await self._refused("events", stranger.events())
         await self._refused("a grant", stranger.grant("stranger", "read", "/"))
         await self._refused("the trash", _all_trash(stranger))
@@ -46,13 +46,13 @@ class Guarded(Checker):
         await stranger.close()
 
     async def _refused(self, what: str, asking: Coroutine[Deferred[Any], Any, object]) -> None:
-        """Or there is nothing to be seen."""
+        """Raise a violation unless the request is denied or returns an empty list."""
         try:
             answer = await asking
         except (NotPermitted, ContentCollected):
             return
         if answer != []:
-            raise self.broken(f"a stranger got {what}")
+            raise self.broken(f"a client without permissions obtained {what}")
 
 
 async def _all_trash(client: GridClient) -> list[object]:

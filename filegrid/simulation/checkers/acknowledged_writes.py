@@ -1,4 +1,4 @@
-"""What clients were told is so."""
+"""Check that acknowledged writes are durable."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from filegrid.simulation.violation import KEPT_PROMISE
 
 
 class Acknowledged(Checker):
-    """What was acknowledged is there in the end, whole; what surely failed is not.
+    """Invariant: at the end, every acknowledged write is intact and no rejected write is visible.
 
-    That it is so meanwhile the clients see themselves.
+    The clients check this themselves during the run.
     """
 
     promise = KEPT_PROMISE

@@ -1,4 +1,4 @@
-"""What those who watch are told, beside what was changed."""
+"""Compare the change feed with the changes that were committed."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ TIMEOUT_SECONDS = 3.0
 PAUSE_SECONDS = 0.5
 
 NOT_NOW = (Unavailable, UnsupportedVersion)
-"""As long as there are heads of the first release nobody is told anything."""
+"""Errors after which the watcher retries. The feed is unavailable while there are 0.1.0 heads."""
 
 
 class Told(Checker):
-    """Somebody watches everything, all the time, whichever head leads."""
+    """Invariant: a watcher receives every change exactly once and in order, across failovers."""
 
     promise = "whoever watches is told of each change once it is made, in order, and of each once"
 
@@ -38,7 +38,7 @@ class Told(Checker):
             runtime, identity, [*world.grid.head_addresses], timeout_seconds=TIMEOUT_SECONDS
         )
         self._watch = self._client.watch("/")
-        self._begun: tuple[float, int] | None = None  # when, and after which change
+        self._begun: tuple[float, int] | None = None  # start time and change number
         self._told: list[Change] = []
         self._watching = Deferred.fromCoroutine(self._follow())
         self._watching.addErrback(world.failed)
@@ -57,30 +57,33 @@ class Told(Checker):
                     await self.world.sleep(PAUSE_SECONDS)
 
     async def finish(self) -> None:
-        await self.world.becomes("who watches is not told all", self._has_caught_up)
+        await self.world.becomes("the watcher has not received all changes", self._has_caught_up)
         self._watching.cancel()
         await self._client.close()
         assert self._begun is not None
         begun, first = self._begun
-        leader = self.world.grid.leading()  # others may not have heard of the last ones
+        leader = self.world.grid.leading()  # followers may lag behind
         assert leader is not None
         kept = leader._namespace.changes_after(first, 10**6)
         noted = [one.number for one in kept if one.kind in FILE_KINDS]
         told = [one.number for one in self._told]
         if told != noted:
             differ = sorted(set(told) ^ set(noted))
-            raise self.broken(f"{len(told)} of {len(noted)} were told, in order or not: {differ}")
+            raise self.broken(
+                f"the watcher received {len(told)} changes for {len(noted)} committed, or "
+                f"received them out of order; they differ in {differ}"
+            )
         versions = {one.version for one in self._told}
         for one in self.participants.written:
             if one.began > begun and one.version not in versions:
-                raise self.broken(f"{one} was acknowledged, and nobody was told")
+                raise self.broken(f"{one} was acknowledged but never reached the watcher")
 
     def _has_caught_up(self) -> bool:
         leader = self.world.grid.leading()
         if leader is None or self._begun is None:
             return False
         left = leader._namespace.changes_after(self._watch.since or 0, 10**6, as_kept=True)
-        return not any(one.kind in FILE_KINDS for one in left)  # of others nobody is told at once
+        return not any(one.kind in FILE_KINDS for one in left)  # other kinds are not sent at once
 
     def close(self) -> None:
         self._watching.cancel()

@@ -1,4 +1,4 @@
-"""What a checker is."""
+"""The base class of invariant checkers."""
 
 from __future__ import annotations
 
@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 class Checker:
-    """Watches one promise over a whole run.
+    """A monitor of one invariant over a whole simulation run.
 
-    Each method raises :class:`Broken` where it is not kept. None may change what happens next.
+    Each hook raises :class:`InvariantViolation` if the invariant does not hold. No hook may
+    influence the course of the run.
     """
 
     promise: ClassVar[str]
@@ -27,19 +28,19 @@ class Checker:
         self.participants = participants
 
     def look(self, leading: Sequence[Head]) -> None:
-        """After every event: it must be quick.
+        """Check the invariant after every event. This hook must be fast.
 
-        :param leading: the heads that serve at this instant; there must not be two.
+        :param leading: the heads that serve as leader at this instant; there must be at most one.
         """
 
     def probe(self) -> None:
-        """Every few simulated seconds, in the storm and in the calm."""
+        """Check the invariant every few simulated seconds, in the fault and recovery phases."""
 
     async def finish(self) -> None:
-        """In the end, when all is mended and the clients rest."""
+        """Run the final check, after all faults are cleared and the clients have stopped."""
 
     def close(self) -> None:
-        """The run is over, in whatever way."""
+        """Release the checker's resources, however the run ended."""
 
     def broken(self, detail: str) -> Broken:
         return Broken(self.promise, detail)

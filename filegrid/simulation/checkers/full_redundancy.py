@@ -1,4 +1,4 @@
-"""What the grid heals to."""
+"""Check that the grid returns to full redundancy."""
 
 from __future__ import annotations
 
@@ -8,20 +8,24 @@ from filegrid.simulation.disk_contents import named_chunks, where_stored
 
 
 class Redundant(Checker):
-    """In the end every chunk has all its replicas, each of them good, in two racks at least where
-    there are two, and nothing else is left."""
+    """Invariant: at the end, every chunk has all its replicas intact and no garbage remains.
+
+    The replicas must span at least two racks if the grid has two.
+    """
 
     promise = "the grid comes back to full redundancy, and gives back all other space"
 
     async def finish(self) -> None:
-        await self.world.becomes("the head counts too few replicas", self._is_counted_whole)
-        await self.world.becomes("replicas on the disks are not those wanted", self._is_whole)
+        await self.world.becomes("the leader reports too few replicas", self._is_counted_whole)
+        await self.world.becomes(
+            "the replicas on disk differ from the required replicas", self._is_whole
+        )
         for machine in self.world.grid.chunk_servers:
             assert isinstance(machine.node, ChunkServer)
             chunks, _ = machine.node._inventory.page(b"", 1 << 30)
             errors = machine.node._store.verify_many(chunks)
             for chunk, error in zip(chunks, errors, strict=True):
-                # Of what has rotten nobody knows until it is read.
+                # Bit rot goes undetected until the replica is read.
                 if error and not self.participants.damage.is_rotten(machine, chunk.id):
                     raise self.broken(f"{chunk.id.hex()} on {machine.name}: {error}")
 
@@ -49,5 +53,5 @@ class Redundant(Checker):
             await self.participants.operators.read_warnings(
                 (await self.participants.operators.status()).warnings
             )
-        # What a client began stays while nobody can tell whether it goes on.
+        # Chunks of an unfinished upload remain while the client might still publish them.
         return len([*leader._namespace.publishable(there)]) == len(there)

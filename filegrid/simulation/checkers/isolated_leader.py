@@ -1,4 +1,4 @@
-"""Whether a leader leads on that has nobody to lead."""
+"""Check that a leader that reaches no chunk server steps down."""
 
 from __future__ import annotations
 
@@ -6,15 +6,18 @@ from filegrid.head.servers.connectivity import MAX_HOLD_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 10.0
-"""On top of what makes a chunk server suspect, and of the longest that a head holds on."""
+"""The time allowed in addition to the suspect timeout and the leader's longest hold time."""
 
 STEADY_SECONDS = 5.0
-"""Longer than a head that has just lost the lead for the first time would hold on."""
+"""How long the new leader must stay; more than the hold time of a head after its first
+step-down.
+"""
 
 
 class Heard(Checker):
-    """In the calm the leader is cut off from the chunk servers alone: it gives way to a head that
-    hears them, and that one leads on.
+    """Invariant: a leader cut off from all chunk servers yields to a head that reaches them.
+
+    The new leader must then keep the leadership.
     """
 
     promise = "a head that hears no chunk server leads only where no other hears more"
@@ -30,10 +33,13 @@ class Heard(Checker):
         begun = world.seconds
         while (leader := grid.leader()) in (None, old):
             if world.seconds - begun > most_seconds:
-                raise self.broken(f"{old.name} has heard none for {most_seconds:g} s, and leads")
+                raise self.broken(
+                    f"{old.name} is still the leader after {most_seconds:g} s without any chunk "
+                    "server"
+                )
             await world.sleep(0.1)
         await world.sleep(STEADY_SECONDS)
         if grid.leader() is not leader:
-            raise self.broken("two heads take turns")
+            raise self.broken("leadership alternates between two heads")
         for server in grid.chunk_servers:
             grid.network.mend(old.name, server.name)

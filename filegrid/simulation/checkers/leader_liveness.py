@@ -1,4 +1,4 @@
-"""Whether somebody leads who could."""
+"""Check that a healthy majority of heads elects a leader."""
 
 from __future__ import annotations
 
@@ -17,15 +17,18 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.1
 MAX_SECONDS = 3.0
 MAX_LEASES = 2
-"""As much longer, for votes wait until the last leader's lease is over."""
+"""Lease periods allowed in addition, because votes wait for the previous leader's lease to
+expire.
+"""
 
 _Majority: TypeAlias = tuple[Head, ...]
 
 
 class Led(Checker):
-    """Heads that are well and hear each other, and are a majority, elect one, whatever befalls the
-    others: one that is slow, or is not heard, or is back every other moment, holds up nobody (R6).
-    Clients that they hear all the time are told so: they have to be served.
+    """Invariant: a majority of healthy, connected heads soon elects a leader (R6).
+
+    A slow, unreachable or flapping head must not delay the election. The checker also records which
+    clients can reach such a majority, because their requests must be served.
     """
 
     promise = "where a majority of the heads is well, one of them soon leads"
@@ -44,7 +47,7 @@ class Led(Checker):
         self._next_look = now + LOOK_SECONDS
         before = self._well_since
         self._well_since = {heads: before.get(heads, now) for heads in self._majorities()}
-        # Heads that have just started give no vote for the time of a lease.
+        # A head that has just started does not vote for one lease period.
         steady = [heads for heads, since in self._well_since.items() if since < now]
         for actor in self.participants.actors:
             if not any(self._hear(actor.name, heads) for heads in steady):
@@ -54,7 +57,9 @@ class Led(Checker):
             waited = now - max(since, self._led_at)
             if waited > MAX_SECONDS + MAX_LEASES * lease_seconds:
                 names = " and ".join(one._identity.name for one in heads)
-                raise self.broken(f"{names} are well, and nobody has led for {waited:.1f} s")
+                raise self.broken(
+                    f"{names} are healthy, but there has been no leader for {waited:.1f} s"
+                )
 
     def _majorities(self) -> Iterator[_Majority]:
         grid = self.world.grid

@@ -1,4 +1,4 @@
-"""The histories of what clients share."""
+"""Check the histories of shared files and folders for linearizability."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ S = TypeVar("S")
 
 
 class Linearizable(Checker):
-    """One order of what all clients did explains what each of them saw: of the files that they
-    share, and of the folders."""
+    """Invariant: one total order of the operations on a shared file or folder explains every
+    result.
+    """
 
     promise = "the namespace is linearizable"
 
@@ -31,7 +32,7 @@ class Linearizable(Checker):
             written = {part for one in changes for part in parts(one.value or "")}
             found = {part for one in history for part in parts(one.value or "")}
             if strange := found - written:
-                raise Broken(BYTES_PROMISE, f"nobody wrote {strange} to {path}")
+                raise Broken(BYTES_PROMISE, f"{path} contained {strange}, which no client wrote")
             self._judge(path, history, None)
         for top, calls in self.participants.trees.histories.items():
             self._judge(f"/{top}", calls, EMPTY_TREE)
@@ -44,4 +45,4 @@ class Linearizable(Checker):
             return
         if not explained:
             told = "\n".join(str(one) for one in sorted(history, key=lambda one: one.began))
-            raise self.broken(f"no order explains what was seen of {path}:\n{told}")
+            raise self.broken(f"the history of {path} is not linearizable:\n{told}")

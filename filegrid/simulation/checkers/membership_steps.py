@@ -1,4 +1,4 @@
-"""Who votes changes step by step."""
+"""Check that the set of voting heads changes by one member at a time."""
 
 from __future__ import annotations
 
@@ -17,10 +17,11 @@ if TYPE_CHECKING:
 
 
 class OneByOne(Checker):
-    """A leader changes the voters by one, and not again before that is committed (R7).
+    """Invariant: a leader changes one voter at a time, and commits each change before the next
+    (R7).
 
-    Two majorities that share no head, as it takes for two leaders or two histories, are rare even
-    where nobody keeps to this; so the rule itself is watched.
+    The rule is checked directly, because breaking it only rarely produces the disjoint quorums that
+    lead to two leaders or two histories.
     """
 
     promise = "the heads that vote change one at a time, each change committed before the next"
@@ -40,10 +41,15 @@ class OneByOne(Checker):
         log = leader._log
         for (before, old), (index, new) in pairwise(log._configurations):
             if len(old ^ new) > 1:
-                raise self.broken(f"{_names(new)} vote at {index}, and {_names(old)} at {before}")
+                raise self.broken(
+                    f"the voters changed from {_names(old)} at index {before} to {_names(new)} "
+                    f"at index {index}"
+                )
         changing = [index for index, _ in log._configurations if index > log.commit_index]
         if len(changing) > 1:
-            raise self.broken(f"{leader._election.me} began the changes {changing} at once")
+            raise self.broken(
+                f"{leader._election.me} has several uncommitted membership changes: {changing}"
+            )
 
 
 def _names(voters: frozenset[Member]) -> str:

@@ -1,4 +1,4 @@
-"""Nobody goes back to an older epoch."""
+"""Check that no node returns to an older epoch."""
 
 from __future__ import annotations
 
@@ -21,10 +21,12 @@ if TYPE_CHECKING:
 
 
 class Epochs(Checker):
-    """A head that gave its vote gives no other in that epoch, nor in an earlier one; a chunk server
-    that obeyed a head obeys none of an earlier epoch (R13). A crash changes nothing about either;
-    only a disk that goes back does, and then others refuse its head (R3). A chunk server of which
-    the disk did is told the epoch anew when it joins.
+    """Invariant: the votes of heads and the fences of chunk servers never move backwards (R13).
+
+    A head that has voted casts no other vote in that epoch or an earlier one. A chunk server that
+    has obeyed a head obeys none of an earlier epoch. Both hold across crashes. The exception is a
+    disk rollback: the other heads then reject that head (R3), and a chunk server learns the epoch
+    again when it joins.
     """
 
     promise = "no node goes back to an older epoch"
@@ -33,7 +35,7 @@ class Epochs(Checker):
         super().__init__(world, participants)
         self._votes: dict[Member, Ballot] = {}
         self._fences: dict[tuple[str, bytes], tuple[int, Epoch]] = {}
-        self._seen: dict[Machine, object] = {}  # its last vote or fence
+        self._seen: dict[Machine, object] = {}  # each node's last vote or fence
         participants.damage.tell_gone_back = self._forget_fence
 
     def _forget_fence(self, name: str) -> None:
@@ -62,23 +64,27 @@ class Epochs(Checker):
         if member in self.participants.damage.outdated:
             return
         if before is not None and ballot != before and ballot.epoch <= before.epoch:
-            raise self.broken(f"{member} has {ballot}, and had {before}")
+            raise self.broken(f"{member} replaced its vote {before} with {ballot}")
         self._votes[member] = ballot
 
     def _judge_fence(self, name: str, incarnation: bytes, fence: tuple[int, Epoch]) -> None:
         before = self._fences.get((name, incarnation))
         if before is not None and fence < before:
-            raise self.broken(f"{name} obeys {fence}, and obeyed {before}")
+            raise self.broken(f"the fence of {name} moved back from {before} to {fence}")
         self._fences[name, incarnation] = fence
 
     def probe(self) -> None:
         outdated = self.participants.damage.outdated
         for head in self.world.running_heads():
             if self.world.seconds > outdated.get(head._election.me, math.inf):
-                raise self.broken(f"{head._election.me} lost what it said, and takes part")
+                raise self.broken(
+                    f"{head._election.me} is still running after its disk was rolled back"
+                )
 
     async def finish(self) -> None:
-        await self.world.becomes("not all chunk servers obey the leader", self._all_obey)
+        await self.world.becomes(
+            "not all chunk servers have stored the leader's epoch", self._all_obey
+        )
 
     def _all_obey(self) -> bool:
         leader = self.world.grid.leading()

@@ -1,4 +1,4 @@
-"""Nothing is repaired that is only not known."""
+"""Check that unreported replicas are not treated as missing."""
 
 from __future__ import annotations
 
@@ -19,9 +19,10 @@ if TYPE_CHECKING:
 
 
 class Thrift(Checker):
-    """A leader makes no replica of a chunk in the place of one of which it has not heard yet (R18).
+    """Invariant: no chunk is re-replicated while one of its holders has not reported yet (R18).
 
-    Otherwise each new leader would begin to copy what the slowest servers are about to report.
+    Otherwise every new leader would start to copy the chunks that the slowest servers are about to
+    report.
     """
 
     promise = "a replica that was not reported yet is not missing"
@@ -41,15 +42,15 @@ class Thrift(Checker):
 
     def _judge(self, leader: Head, chunk_id: ChunkId) -> None:
         if chunk_id not in leader._redundancy.deficits:
-            return  # it is moved
+            return  # a move, not a repair
         now = leader._runtime.clock.seconds()
         for machine in self.world.grid.chunk_servers:
             node = machine.node
             has_it = isinstance(node, ChunkServer) and node._inventory.get(chunk_id) is not None
             if has_it and _is_waited_for(leader._roster, machine.name, now):
                 raise self.broken(
-                    f"{leader._identity.name} copies chunk {chunk_id.hex()}, and {machine.name},"
-                    " which has it, has not reported to it"
+                    f"{leader._identity.name} is re-replicating chunk {chunk_id.hex()} before "
+                    f"its holder {machine.name} has reported"
                 )
 
 

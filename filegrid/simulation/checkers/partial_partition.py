@@ -1,4 +1,4 @@
-"""Who suffers where some nodes do not reach each other, though all are well."""
+"""Check that writes survive a partial network partition between healthy nodes."""
 
 from __future__ import annotations
 
@@ -9,30 +9,35 @@ from filegrid.errors import NoSpace, Unavailable
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 20.0
-"""For a file: the time to find out, at each server but the last, that it cannot reach the next."""
+"""The time limit for one write, in which each server but the last finds the next one
+unreachable.
+"""
 
 TRIES = 5
 PAUSE_SECONDS = 2.5
-"""Between two files: what the leader takes for two reports."""
+"""The pause between two writes, long enough for the leader to count two separate reports."""
 
 
 class Apart(Checker):
-    """In the calm the chunk servers do not reach each other for a while, and clients write to them
-    all the same; then one client does not reach one of them, and takes it from nobody else."""
+    """Invariant: a node that cannot reach a chunk server does not make it unavailable to others.
+
+    The drill first cuts all links between chunk servers and writes a file. It then cuts one client
+    off from one server, which must not be marked as faulty for that reason.
+    """
 
     promise = "who cannot reach a chunk server keeps nobody else from it"
 
     async def finish(self) -> None:
         grid = self.world.grid
         if self.world.scenario.replication < 2:
-            return  # nothing goes from one to another
+            return  # chunk servers forward nothing
         client = GridClient(*grid.client_runtime("neighbour"), [*grid.head_addresses])
         data = self.world.rng("apart").randbytes(grid.grid_settings.chunk_bytes)
         try:
             await client.write_bytes("/apart", data, overwrite=True)
             await self._among_servers(client, data)
             await self._from_client(client, data)
-        except NoSpace:  # nothing to judge in a grid that is full
+        except NoSpace:  # the drill cannot run in a full grid
             pass
         await client.close()
 
@@ -46,7 +51,7 @@ class Apart(Checker):
         except Unavailable as error:
             raise self.broken(f"a file could not be written: {error}") from error
         if (took := self.world.seconds - begun) > MAX_SECONDS:
-            raise self.broken(f"a file took {took:.1f} s")
+            raise self.broken(f"writing a file took {took:.1f} s")
         for here, there in ways:
             network.mend(here, there, both_ways=False)
 
@@ -57,7 +62,7 @@ class Apart(Checker):
         for _ in range(TRIES):
             await client.write_bytes("/apart", data, overwrite=True)
             await self.world.sleep(PAUSE_SECONDS)
-        others = [one.name for one in self.participants.actors]  # what they met in the storm counts
+        others = [one.name for one in self.participants.actors]  # their earlier reports count
         for one in (await self.participants.operators.status()).chunk_servers:
             if any(name in one.reason for name in others):
                 continue

@@ -1,4 +1,4 @@
-"""What a head knows that has lost its power."""
+"""Check that a follower catches up after a power loss."""
 
 from __future__ import annotations
 
@@ -11,8 +11,10 @@ RESUMES_SECONDS = 5.0
 
 
 class Resumed(Checker):
-    """In the calm a head that follows loses its power. Soon after its start it has applied again
-    what that took, though nobody changes anything: it may be asked who is revoked, or have to lead.
+    """Invariant: a follower that lost power applies all committed entries soon after it restarts.
+
+    This must happen without any new write, because the head may be asked about revocations or
+    become the leader.
     """
 
     promise = "a head that starts again soon has all that is committed"
@@ -22,7 +24,7 @@ class Resumed(Checker):
         leader = grid.leading()
         followers = [one for one in grid.heads if one.node is not leader]
         if leader is None or len(followers) < 2:
-            return  # the leader needs them all
+            return  # the quorum needs every head
         machine, committed = followers[-1], leader._log.commit_index
         machine.crash()
         await world.sleep(AWAY_SECONDS)
@@ -30,4 +32,6 @@ class Resumed(Checker):
         await world.sleep(RESUMES_SECONDS)
         applied = machine.node._log.applied_index if isinstance(machine.node, Head) else 0
         if applied < committed:
-            raise self.broken(f"{machine.name} has applied {applied} of {committed}")
+            raise self.broken(
+                f"{machine.name} has applied {applied} of {committed} committed entries"
+            )

@@ -1,4 +1,4 @@
-"""The replicas on the disks, whatever the heads believe."""
+"""Count the replicas that are really on disk, regardless of what the heads have recorded."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ if TYPE_CHECKING:
 
 
 class Kept(Checker):
-    """What files refer to lies on as many disks as it did, but for what the storm destroyed.
+    """Invariant: a referenced chunk loses replicas only through injected faults.
 
-    A chunk is published once it is durable on ``min_replicas`` disks (R16), and once it had all its
-    replicas no repair, move or collection leaves it with fewer (R14, R17).
+    A chunk is published once it is durable on ``min_replicas`` disks (R16). Once it has all its
+    replicas, no repair, move or garbage collection leaves it with fewer (R14, R17).
     """
 
     promise = "an acknowledged file keeps its replicas, and the collector takes none that it needs"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)
-        self._wiped: Counter[ChunkId] = Counter()  # since it was whole the last time
-        self._rotten: Counter[ChunkId] = Counter()  # nobody knows when that is found
-        self._whole: dict[ChunkId, int] = {}  # replicas that were there
+        self._wiped: Counter[ChunkId] = Counter()  # since the chunk was last fully replicated
+        self._rotten: Counter[ChunkId] = Counter()  # bit rot may be detected at any time
+        self._whole: dict[ChunkId, int] = {}  # the last full replica count
         participants.damage.tell_wiped = self._wiped.update
         participants.damage.tell_rotten = self._rotten.update
 
@@ -37,8 +37,8 @@ class Kept(Checker):
             return
         there = where_stored(self.world.grid)
         settings = self.world.grid.grid_settings
-        # Where the grid keeps fewer, a chunk was published with those, and its folder may have said
-        # later that it wants more. (Its folder cannot have wanted fewer: see the steward.)
+        # A chunk is published with the grid's replication if that is lower, and its folder policy
+        # may ask for more later. The policy client never asks for fewer.
         published = min(settings.min_replicas, settings.replication)
         for one in named:
             chunk_id, holders = one.chunk.id, there.get(one.chunk.id, set())
@@ -46,11 +46,12 @@ class Kept(Checker):
                 self._whole[chunk_id] = one.scheme.replicas
                 self._wiped.pop(chunk_id, None)
                 continue
-            # Fewer may be wanted now than once were there, or more.
+            # The required replica count may have changed in either direction.
             wanted = min(self._whole.get(chunk_id, published), one.scheme.replicas)
             if len(holders) < wanted - self._wiped[chunk_id] - self._rotten[chunk_id]:
                 raise self.broken(
-                    f"chunk {chunk_id.hex()} lies on {sorted(holders)}, and had {wanted} replicas"
+                    f"chunk {chunk_id.hex()} had {wanted} replicas but is now only on "
+                    f"{sorted(holders)}"
                 )
         names = {one.chunk.id for one in named}
         self._whole = {one: count for one, count in self._whole.items() if one in names}

@@ -1,4 +1,4 @@
-"""Timers and connections."""
+"""Check for leaked timers, connections and open files."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 MAX_TIMERS = 5000
 MAX_CONNECTIONS = 500
-"""Of the whole grid, in the worst of storms."""
+"""The limits for the whole grid, under the heaviest faults."""
 
 SETTLED_SECONDS = 3.0
-"""After the clients have gone, until nothing of them is left."""
+"""The time allowed for releasing a client's resources after it has disconnected."""
 
 
 class Bounded(Checker):
-    """Whatever happens, what waits is bounded; and nothing is left of clients that have gone."""
+    """Invariant: timers and connections stay bounded, and closed clients leave nothing behind."""
 
     promise = "queues, timers and connections stay bounded, and nothing leaks"
 
@@ -38,7 +38,10 @@ class Bounded(Checker):
     def probe(self) -> None:
         timers, connections = self._count_timers(), self.world.grid.network.connections
         if timers > MAX_TIMERS or connections > MAX_CONNECTIONS:
-            raise self.broken(f"{timers} timers and {connections} connections")
+            raise self.broken(
+                f"the grid has {timers} timers and {connections} connections, which exceeds the "
+                "limits"
+            )
 
     async def finish(self) -> None:
         for actor in self.participants.actors:
@@ -47,22 +50,22 @@ class Bounded(Checker):
         gone = {actor.name for actor in self.participants.actors}
         left = [name for name in self.world.grid.network.connected_hosts() if name in gone]
         if left:
-            raise self.broken(f"connections of {left} are left after they were closed")
+            raise self.broken(f"the closed clients {left} still have connections")
         for machine in self.world.grid.chunk_servers:
             if isinstance(machine.node, ChunkServer):
                 await self.world.becomes(
-                    f"{machine.name} has files open that nobody reads or writes",
+                    f"{machine.name} has leaked open files",
                     partial(_has_let_go, machine.node, machine.disk),
                 )
         most = 2 * self._timers * len(self.world.grid.machines) // self._machines
-        if self._count_timers() > most:  # chunk servers keep connections to each other for a while
+        if self._count_timers() > most:  # connections between chunk servers linger
             await self.world.sleep(IDLE_SECONDS + SETTLED_SECONDS)
         timers = self._count_timers()
         if timers > most:
-            raise self.broken(f"{timers} timers are left of a grid that had {self._timers} once")
+            raise self.broken(f"the grid has {timers} timers but started with {self._timers}")
 
 
 def _has_let_go(server: ChunkServer, disk: SimulatedDisk) -> bool:
-    """Nothing is being written, and all that is open is kept for later."""
-    kept = len(server._transfers._open_files) + len(server._store)  # a segment of each disk
+    """Return whether the server has no writes in flight and only cached files open."""
+    kept = len(server._transfers._open_files) + len(server._store)  # one segment for each disk
     return not server._store.writers and len(disk.open_files) <= kept

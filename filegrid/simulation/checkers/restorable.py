@@ -1,4 +1,4 @@
-"""What a grid is restored to from a single head that is left."""
+"""Check that a grid can be restored from a single surviving head."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 GROUP_START_BYTES = 48
-"""Of a group in the log: wherever a byte of these changes, all of it is lost."""
+"""The number of bytes at the start of a log group in which any corruption loses the whole group."""
 
 _NAMES = "SELECT * FROM nodes"
 _CHUNKS = "SELECT * FROM chunks WHERE content_id IN (SELECT content_id FROM nodes)"
@@ -28,9 +28,10 @@ _Known: TypeAlias = list[list[Any]]
 
 
 class Restorable(Checker):
-    """The leader's disk is copied, as if it were all that is left of the heads, and the log in the
-    copy is damaged, but for what nothing else has. A grid that is restored from that has all files,
-    and what is in short ones that are on no chunk server yet.
+    """Invariant: a grid restored from one head has all files and all unflushed inline data.
+
+    The checker copies the leader's disk and corrupts the log in the copy, sparing the entries whose
+    data exists nowhere else.
     """
 
     promise = "a grid can be restored from one head, also where its log is damaged"
@@ -42,9 +43,9 @@ class Restorable(Checker):
     def probe(self) -> None:
         machine, head = self.world.grid.leader(), self.world.grid.leading()
         if machine is None or head is None or not head._namespace._inline:
-            return  # nothing is in the log alone
+            return  # there is no unflushed inline data
         if head._log.applied_index < head._log.last_index or head._namespace.is_held:
-            return  # nobody can tell yet what is to be there
+            return  # the expected state is not determined yet
         with machine.disk.looked_at():
             known = _known(head._namespace)
         disk = SimulatedDisk(random.Random(self._random.getrandbits(64)))
@@ -56,19 +57,19 @@ class Restorable(Checker):
                 raise self.broken(f"{machine.name}, {damage}: {differ[:6]}")
 
     def _damage(self, disk: SimulatedDisk, head: Head) -> str:
-        """Before all contents that only the log has."""
+        """Corrupt the log before the first unflushed inline data, and return a description."""
         journal = head._log._journal
         needed = min(one.log_index for one in head._namespace._inline.values())
         index = self._random.randint(journal.first_index, needed)
         segment = next(one for one in journal._segments if index <= one.last_index)
         first, offset = segment.group_with(index)
         if needed <= segment.last_index and segment.group_with(needed)[0] == first:
-            return "with a whole log"
+            return "with an intact log"
         disk.flip_bits(segment.path, offset + self._random.randrange(GROUP_START_BYTES))
-        return f"damaged at entry {index}, while all from {needed} on is needed"
+        return f"with log entry {index} corrupted and entries from {needed} onward required"
 
     def _restored(self, disk: SimulatedDisk) -> _Known:
-        """As `filegrid restore` does it."""
+        """Restore the disk as `filegrid restore` does, and return the resulting state."""
         header, _ = catch_up(disk, "/data")
         with closing(disk.database(f"/data/{STATE}")) as database:
             disk.copy_database(database, "/backup")
@@ -84,6 +85,6 @@ class Restorable(Checker):
 
 
 def _known(state: Namespace) -> _Known:
-    """Names, their chunks, and what no chunk server has yet."""
+    """Return the namespace entries, their chunks and the unflushed inline data."""
     waiting = [(place, state.data_of(*place)) for place in sorted(state.unflushed_keys())]
     return [*(state.reads.execute(one).fetchall() for one in (_NAMES, _CHUNKS)), waiting]

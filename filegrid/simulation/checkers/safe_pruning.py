@@ -1,4 +1,4 @@
-"""Of too many replicas it is not a good one that goes while a bad one stays."""
+"""Check that pruning never removes a good replica in favour of a corrupt one."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 READ_BACK_SECONDS = 30.0
-"""A replica that is damaged later than this before the removal of another may have been read back
-before it was: reading and removing may each wait for as long as a strike lasts."""
+"""The grace period for corruption. A replica corrupted less than this long before another is pruned
+may have been verified while intact, because a fault can delay both verification and removal.
+"""
 
 
 class ReadBack(Checker):
@@ -50,7 +51,7 @@ class ReadBack(Checker):
             had = before.get(chunk_id, set())
             if len(had) <= one.scheme.replicas:
                 continue
-            # Of a server that was drained and switched off nothing was removed as surplus.
+            # Replicas on a server that was drained and shut down were not pruned.
             gone = (had - there) & here
             good = {name for name in gone if (name, chunk_id) not in damage.damaged_at}
             pruned = good - emptied
@@ -62,8 +63,9 @@ class ReadBack(Checker):
             wanted = min(one.scheme.replicas, wanted_before.get(chunk_id, one.scheme.replicas))
             if corrupt and len(kept) < wanted:
                 raise self.broken(
-                    f"{chunk_id.hex()} went from {sorted(pruned)}, which left {len(kept)} of"
-                    f" {wanted} good replicas and a corrupt one on {sorted(corrupt)}"
+                    f"chunk {chunk_id.hex()} was pruned from {sorted(pruned)}, which left "
+                    f"{len(kept)} of {wanted} good replicas and a corrupt one on "
+                    f"{sorted(corrupt)}"
                 )
 
     def _is_long_corrupt(self, chunk: Chunk, name: str) -> bool:
@@ -75,5 +77,5 @@ class ReadBack(Checker):
         if not isinstance(node, ChunkServer):
             return False
         (error,) = node._store.verify_many([chunk])  # it may have been replaced by a good one
-        # A disk that has gone since says nothing of the replica.
+        # A failed disk does not show that the replica is corrupt.
         return error is not None and not isinstance(error, DiskFailed)

@@ -1,4 +1,4 @@
-"""Nobody leads beside another."""
+"""Check that there is at most one leader."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class OneLeader(Checker):
-    """At every instant at most one head serves, and in an epoch always the same one (R4, R5)."""
+    """Invariant: at most one head serves as leader at any instant and in any epoch (R4, R5)."""
 
     promise = "at most one leader serves in an epoch"
 
@@ -27,7 +27,7 @@ class OneLeader(Checker):
     def look(self, leading: Sequence[Head]) -> None:
         names = [head._identity.name for head in leading]
         if len(names) > 1:
-            raise self.broken(f"{' and '.join(names)} serve at the same time")
+            raise self.broken(f"{' and '.join(names)} serve as leader at the same time")
         for name, head in zip(names, leading, strict=True):
             epoch = head._election.leader_epoch
             if (name, epoch) == self._last:
@@ -36,4 +36,4 @@ class OneLeader(Checker):
             self.world.note(f"{name} leads in epoch {epoch}")
             other = self._of_epoch.setdefault(epoch, name)
             if other != name:
-                raise self.broken(f"{other} and {name} served in epoch {epoch}")
+                raise self.broken(f"{other} and {name} both served as leader in epoch {epoch}")

@@ -1,18 +1,20 @@
-"""What a head that comes back does to the one that leads."""
+"""Check that a reconnecting head does not disrupt the leader."""
 
 from __future__ import annotations
 
 from filegrid.simulation.checkers.checker import Checker
 
 CUT_OFF_LEASES = 2.5
-"""Long enough for it to want to lead itself."""
+"""The length of the isolation in lease periods, enough for the follower to attempt an election."""
 
 BACK_LEASES = 1 + CUT_OFF_LEASES
-"""Its connections may stand still for as long again."""
+"""The wait after reconnection in lease periods; connections may stall for as long as the
+isolation.
+"""
 
 
 class Undisturbed(Checker):
-    """In the calm one head is cut off for a while, and unseats nobody when it is back (R6)."""
+    """Invariant: a follower that returns from a partition does not depose the leader (R6)."""
 
     promise = "a head that was cut off disturbs nobody"
 
@@ -21,7 +23,7 @@ class Undisturbed(Checker):
         before = self._leadership()
         followers = [one for one in world.running_heads() if not one.leads]
         if len(followers) < 2:
-            return  # the leader needs them all
+            return  # the quorum needs every head
         head = followers[-1]
         lease_seconds = head._election._bully._timing.lease_seconds
         network.isolate(head._identity.name)
@@ -29,7 +31,9 @@ class Undisturbed(Checker):
         network.rejoin(head._identity.name)
         await world.sleep(BACK_LEASES * lease_seconds)
         if (after := self._leadership()) != before:
-            raise self.broken(f"{head._identity.name} was away, and {before} became {after}")
+            raise self.broken(
+                f"isolating {head._identity.name} changed the leader from {before} to {after}"
+            )
 
     def _leadership(self) -> str:
         leader = self.world.grid.leading()

@@ -1,4 +1,4 @@
-"""What a server that says nothing any more costs those who need it."""
+"""Check that a stalled chunk server does not delay clients."""
 
 from __future__ import annotations
 
@@ -12,16 +12,18 @@ from filegrid.errors import NoSpace
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 2.5
-"""For one operation; without second requests, and parcels that are done with a server too few, it
-takes five seconds and more until a server counts as failed."""
+"""The time limit for one operation. Without hedged reads, and batches that complete with one server
+missing, it would take at least five seconds to detect the failure.
+"""
 
 TRIES = 4
 
 
 class Prompt(Checker):
-    """One chunk server stalls in the calm, with its connections up: reads and small writes go on.
+    """Invariant: reads and small writes stay fast while a chunk server stalls with open
+    connections.
 
-    It judges last, as it leaves the grid with a server less.
+    This drill runs last, because it leaves the server isolated.
     """
 
     promise = "a stalled chunk server keeps nobody waiting"
@@ -35,16 +37,16 @@ class Prompt(Checker):
         data = self.world.rng("prompt").randbytes(grid.grid_settings.chunk_bytes + 1000)
         try:
             await client.write_bytes("/prompt", data)
-        except NoSpace:  # nothing to judge in a grid that is full
+        except NoSpace:  # the drill cannot run in a full grid
             await client.close()
             return
-        for _ in range(TRIES):  # it has seen most servers then
+        for _ in range(TRIES):  # connect to most of the servers
             await client.read_bytes("/prompt")
         placed = await (await client.open_read("/prompt")).manifest.placed(0)
         grid.network.isolate(placed.replicas[0].server)
         for number in range(TRIES):
             if await self._timed("a read", client.read_bytes("/prompt")) != data:
-                raise self.broken("other bytes were read than were written")
+                raise self.broken("a read returned different bytes than were written")
             await self._timed("a small write", client.write_bytes(f"/prompt{number}", b"x"))
         await client.close()
 

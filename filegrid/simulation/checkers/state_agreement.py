@@ -1,4 +1,4 @@
-"""The heads' databases."""
+"""Check that the databases of all heads are identical."""
 
 from __future__ import annotations
 
@@ -6,18 +6,20 @@ from filegrid.simulation.checkers.checker import Checker
 
 
 class Alike(Checker):
-    """Heads that applied the same log know the same (R9)."""
+    """Invariant: heads that have applied the same log have the same state (R9)."""
 
     promise = "all heads come to the same state by the same log"
 
     async def finish(self) -> None:
-        await self.world.becomes("the heads are not alike", self._caught_up)
+        await self.world.becomes("the heads have not applied the same log", self._caught_up)
         heads = self.world.running_heads()
         dumps = [list(head._namespace.reads.iterdump()) for head in heads]
         for number, dump in enumerate(dumps):
             if dump != dumps[0]:
                 differ = sorted(set(dump) ^ set(dumps[0]))
-                raise self.broken(f"the first and head {number + 1} differ: {differ[:6]}")
+                raise self.broken(
+                    f"the databases of head 1 and head {number + 1} differ: {differ[:6]}"
+                )
 
     def _caught_up(self) -> bool:
         heads = self.world.running_heads()

@@ -1,4 +1,4 @@
-"""Whom chunk servers serve that are asked directly."""
+"""Check that chunk servers enforce tickets on direct requests."""
 
 from __future__ import annotations
 
@@ -14,14 +14,15 @@ from filegrid.protocol.wire.head_pb2 import REPLICA_STATE_GOOD
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_FILES = 5
-"""That are asked for: some lie on every server."""
+"""The maximum number of files to request, enough to cover every server."""
 
 ANSWER_SECONDS = 5.0
 
 
 class Ticketed(Checker):
-    """In the end somebody without any right asks the chunk servers themselves for what others have:
-    without a ticket, and with one that an operator was given."""
+    """Invariant: once grants exist, chunk servers reject reads with no ticket or another
+    client's.
+    """
 
     promise = "with grants, chunk servers serve a client only with a ticket of its own"
 
@@ -29,8 +30,8 @@ class Ticketed(Checker):
         grid, operator = self.world.grid, self.participants.operators.client
         if not self.world.scenario.has_guest:
             return
-        # They are told after the first grant, and that may have come amid the storm.
-        await self.world.becomes("not all chunk servers want tickets", self._all_closed)
+        # Servers enforce tickets only after the first grant, and faults may have delayed that.
+        await self.world.becomes("not all chunk servers require tickets", self._all_closed)
         thief = GridClient(*grid.client_runtime("thief"), [*grid.head_addresses])
         known = [one async for one in operator.walk("/") if one.chunk_count]
         for file in known[:MAX_FILES]:
@@ -56,5 +57,7 @@ class Ticketed(Checker):
                 )
             except TicketRefused:
                 continue
-            what = "the ticket of somebody else" if ticket else "no ticket"
-            raise self.broken(f"{replica.server} gave {placed.chunk.id.hex()} for {what}")
+            what = "another client's ticket" if ticket else "no ticket"
+            raise self.broken(
+                f"{replica.server} served chunk {placed.chunk.id.hex()} for a request with {what}"
+            )

@@ -1,4 +1,4 @@
-"""Errors that nobody took."""
+"""Check for unhandled errors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @implementer(ILogObserver)
 class Quiet(Checker):
-    """No node logs a failure of its own code, and no error is lost in a Deferred."""
+    """Invariant: no node logs an internal failure, and no Deferred drops an error."""
 
     promise = "nothing is swallowed: no error is unexpected"
 

@@ -1,4 +1,4 @@
-"""Somebody at work with a grid who remembers what it said: the parts that all of them share."""
+"""The base class of simulated clients, which track what the grid has acknowledged."""
 
 from __future__ import annotations
 
@@ -24,26 +24,28 @@ T = TypeVar("T")
 Act: TypeAlias = Callable[[], Awaitable[object]]
 
 TIMEOUTS_SECONDS = (0.7, 3.0, 10.0)
-"""Of one client or another: who waits for less often does not learn what came of a change."""
+"""The client timeouts to choose from. A short timeout often leaves the outcome of a change
+unknown.
+"""
 
 NOT_DONE = (Unavailable, NoSpace)
-"""What says of a change that it was not applied, and never will be."""
+"""Errors that guarantee that a change was not applied and never will be."""
 
 NEED_NO_ROOM = ("remove", "rename")
-"""Changes that a full grid has to take (R22)."""
+"""Operations that a full grid must still accept (R22)."""
 
 NEED_HEADS_ALONE = (*NEED_NO_ROOM, "mkdir", "make", "names_in", "list")
 MAX_PAUSE_SECONDS = 5.0
-"""For these, where the heads are well: whoever waits longer gets an answer."""
+"""The longest wait for a metadata operation while a majority of heads is healthy."""
 
 PAUSES_SECONDS = (0.0, 0.1, 0.8, 2.0)
-"""Between two operations of a client: some five in six simulated seconds, of four together."""
+"""Pauses between a client's operations. Four clients together run about five a simulated second."""
 
 
 class Written(NamedTuple):
-    """A version of a file that was acknowledged.
+    """An acknowledged version of a file.
 
-    :ivar version: its place in the log.
+    :ivar version: the position of the write in the log.
     """
 
     began: float
@@ -52,11 +54,14 @@ class Written(NamedTuple):
 
 
 class Actor:
-    """One client at work, one operation after the other.
+    """A simulated client that runs one operation at a time.
 
-    :ivar operations: that it began; :ivar unknown: that ended so; :ivar refused: that the grid
-        could not serve; :ivar longest_pause_seconds: until one of them ended.
-    :ivar unheard_at: when there was no majority of heads last that were well and heard this client.
+    :ivar operations: the number of operations run.
+    :ivar unknown: the number of operations with an unknown outcome.
+    :ivar refused: the number of operations that the grid could not serve.
+    :ivar longest_pause_seconds: the latency of the slowest operation.
+    :ivar unheard_at: the last time at which this client could not reach a healthy majority of
+        heads.
     :ivar written: the acknowledged writes, with their positions in the log.
     """
 
@@ -82,24 +87,24 @@ class Actor:
 
     @property
     def folder(self) -> str:
-        """In which nobody else changes anything."""
+        """The folder that only this client changes."""
         return f"/{self.name}"
 
     def choose(self) -> Act:
-        """What to do next."""
+        """Return the next operation to run."""
         raise NotImplementedError
 
     async def check(self) -> None:
-        """In the end all that was acknowledged is there, whole; what surely failed is not.
+        """Verify at the end that acknowledged changes are intact and rejected ones are absent.
 
-        :raises Broken: where it is not so, or where the grid does not answer.
+        :raises InvariantViolation: if they are not, or if the grid does not answer.
         """
         raise NotImplementedError
 
     async def work(self) -> None:
-        """One operation after the other until :attr:`stopping`.
+        """Run operations one after another until :attr:`stopping` is set.
 
-        :raises Broken: where an answer is not one that a correct grid gives.
+        :raises InvariantViolation: if the grid gives an incorrect answer.
         """
         while not self.stopping and not await self._done("mkdir", self._mkdir(self.folder)):
             await self._runtime.sleep(0.2)
@@ -112,12 +117,12 @@ class Actor:
             await self._runtime.sleep(self._random.choice(PAUSES_SECONDS))
 
     async def _rest(self, seconds: float) -> None:
-        """In the middle of an operation: the grid keeps nobody waiting meanwhile."""
+        """Sleep within an operation, without counting the time as latency."""
         self._rested_seconds += seconds
         await self._runtime.sleep(seconds)
 
     async def _note_version(self, writing: Coroutine[Deferred[Any], Any, Stat]) -> None:
-        """Write a file, and remember where in the log that is."""
+        """Await a write and record its position in the log."""
         began = self._world.seconds
         stat = await writing
         self.written.append(Written(began, self._world.seconds, stat.version))
@@ -126,9 +131,9 @@ class Actor:
         return await self.client.mkdir(path, parents=True)
 
     async def _done(self, what: str, change: Coroutine[Deferred[Any], Any, object]) -> bool | None:
-        """Whether it was done; None where nobody knows.
+        """Await a change and return whether it was applied, or None if the outcome is unknown.
 
-        Any other error is not what the caller deserves: all these have to succeed.
+        Any error other than unavailability or lack of space is a violation.
         """
         began = self._world.seconds
         try:
@@ -149,7 +154,7 @@ class Actor:
         return outcome
 
     async def _ask(self, what: str, question: Coroutine[Deferred[Any], Any, T]) -> T | None:
-        """None where there was no answer."""
+        """Await a query and return its result, or None if the grid could not answer."""
         began = self._world.seconds
         try:
             return await question
@@ -162,7 +167,7 @@ class Actor:
             raise self._unfair(what, error) from error
 
     def _refused(self, what: str, began: float, error: GridError) -> None:
-        """The grid could not serve; raises :class:`Broken` where it should have been able to."""
+        """Count a refused request, and raise a violation if the grid should have served it."""
         if isinstance(error, NoSpace) and what.startswith(NEED_NO_ROOM):
             raise self._unfair(what, error) from error
         if isinstance(error, Unavailable):
@@ -170,7 +175,7 @@ class Actor:
         self.refused += 1
 
     def _judge_pause(self, what: str, began: float, error: GridError) -> None:
-        """There was no answer; raises :class:`Broken` where the heads were well all the time."""
+        """Raise a violation if a request timed out although a majority of heads was healthy."""
         waited = self._world.seconds - began
         may_expect = what.startswith(NEED_HEADS_ALONE) and waited > MAX_PAUSE_SECONDS
         if may_expect and self.unheard_at < began:
@@ -181,6 +186,6 @@ class Actor:
         return Broken(ERRORS_PROMISE, f"{self.name} {what}: {type(error).__name__}: {error}")
 
     def _new_content(self, length: int) -> bytes:
-        """Bytes that nobody wrote before, a few more than `length`."""
+        """Return unique file contents that are slightly longer than `length`."""
         self._count += 1
         return f"{self.name}:{self._count}:".encode() + self._random.randbytes(length)

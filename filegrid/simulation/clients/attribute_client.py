@@ -1,7 +1,7 @@
-"""A client that says who may read its files, and expects the grid to remember it.
+"""A simulated client that sets permission bits and verifies that the grid keeps them.
 
-What it says of a file stays when that is replaced, appended to or renamed. It always knows exactly
-what it said: once an answer stays out it leaves the file alone for good.
+The mode must survive replacing, appending to and renaming a file. The client abandons a file once a
+change to it has an unknown outcome, so its model is always exact.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ MAX_BYTES = 3000
 
 
 class Owner(Actor):
-    """:ivar modes: permission bits of each file; None where nothing was ever said of them."""
+    """A client that sets and verifies file modes.
+
+    :ivar modes: the permission bits of each file, or None if they were never set.
+    """
 
     def __init__(self, world: World, name: str) -> None:
         super().__init__(world, name)
@@ -89,7 +92,7 @@ class Owner(Actor):
             raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
 
     async def _may_say(self) -> bool:
-        """Not before all heads know how to keep it."""
+        """Return whether every head supports file attributes."""
         try:
             return await heads_support(self.client.access.session, Level.ATTRIBUTES)
         except NOT_DONE:
@@ -111,9 +114,9 @@ class Owner(Actor):
     def _content(self) -> bytes:
         return self._new_content(self._random.randint(0, MAX_BYTES))
 
-    # In the end.
+    # Final check.
 
     async def check(self) -> None:
         for path in self.modes:
             if not await self._look_at(path):
-                raise Broken(ERRORS_PROMISE, f"{path} cannot be looked at after all was mended")
+                raise Broken(ERRORS_PROMISE, f"cannot stat {path} after all faults were cleared")

@@ -1,4 +1,4 @@
-"""Changes in the middle of files, as mounts make them."""
+"""In-place edits of files, as the FUSE mount makes them."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from filegrid.errors import NoSpace, OutcomeUnknown, Unavailable
 
 
 class Edit(NamedTuple):
-    """Write something at a place of a file, or end the file there where `data` is empty."""
+    """A write at an offset, or a truncation at that offset if `data` is empty."""
 
     offset: int
     data: bytes
 
 
 def edited(content: bytes, edits: Sequence[Edit]) -> bytes:
-    """What a file holds after these, one after the other; zeros where nobody ever wrote."""
+    """Return the contents after applying the edits in order. Holes are filled with zeros."""
     for offset, data in edits:
         padded = content.ljust(offset, b"\0")
         content = padded[:offset] + data + (content[offset + len(data) :] if data else b"")
@@ -26,9 +26,9 @@ def edited(content: bytes, edits: Sequence[Edit]) -> bytes:
 
 
 async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence[Edit]]) -> Stat:
-    """Change the version that a file has now, and publish that if no other has come meanwhile.
+    """Edit the current version of a file, and publish it unless the file has changed meanwhile.
 
-    :param choose: told what the file holds.
+    :param choose: a function that takes the file's contents and returns the edits.
     """
     file = await client.edit(path)
     try:
@@ -39,10 +39,8 @@ async def edit(client: GridClient, path: str, choose: Callable[[bytes], Sequence
                 await file.truncate(offset)
         await file.publish()
     except (NoSpace, Unavailable) as error:
-        if (
-            file._unconfirmed_id
-        ):  # a mount looks itself whether it was done, and that was not answered
-            raise OutcomeUnknown("no answer came to the change", path) from error
+        if file._unconfirmed_id:  # the query for the outcome of the commit failed too
+            raise OutcomeUnknown("the outcome of the edit is unknown", path) from error
         raise
     finally:
         await file.close()

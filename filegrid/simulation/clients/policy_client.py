@@ -1,7 +1,7 @@
-"""A client whose folders say what holds in them: replication, quotas, and a trash.
+"""A simulated client that exercises folder policies: replication, quotas and the trash.
 
-It always knows exactly what must be there, in the trash, and counted. Once an answer stays out it
-would not, and goes on with a new folder.
+The client keeps an exact model of its folder's files, trash and usage. If a change has an unknown
+outcome, it continues in a new folder.
 """
 
 from __future__ import annotations
@@ -29,26 +29,26 @@ from filegrid.simulation.world import World
 MAX_BYTES = 9000
 MAX_FOLDERS = 2
 SHORT_SECONDS, LONG_SECONDS = 6, 3600
-"""In the trash: what is to go within the run, and what is to stay."""
+"""Trash retention periods: the short one expires during a run, and the long one does not."""
 
 MAX_QUOTA_FILES = 8
 MAX_QUOTA_BYTES = 40_000
 
 FASTEST_RATE = 1.05
-"""Of a head's clock: what is kept for a while is kept for so much less at most."""
+"""The highest rate of a head's clock, which can shorten a retention period by this factor."""
 
 
 class Steward(Actor):
-    """One client, and the operator's orders for its folders."""
+    """A client that works in folders on which an operator sets policies."""
 
     def __init__(self, world: World, name: str, operator: GridClient, damage: Damage) -> None:
         super().__init__(world, name)
         self._operator = operator
         self._damage = damage
         self._governed: Governed | None = None
-        self._outside: dict[str, bytes] = {}  # taken from a trash to where no policy holds
+        self._outside: dict[str, bytes] = {}  # restored to paths without a policy
         most = world.scenario.chunk_servers
-        # Of few replicas the disks that may be lost are few as well: not in every run.
+        # Low replication limits how many disks may be lost, so only some runs use it.
         few = self._random.random() < 0.3
         choices = (None, None, *((2, 2) if few else ()), 4)
         self._replications = [one for one in choices if one is None or one <= most]
@@ -98,9 +98,10 @@ class Steward(Actor):
         over_quota: bool = False,
         refusal: type[GridError] | None = None,
     ) -> bool:
-        """Whether it was done; where nobody knows, the folder is left alone from now on.
+        """Await a change and return whether it was applied. Abandon the folder if that is unknown.
 
-        :param over_quota: its quota must refuse it; :param refusal: or this must come.
+        :param over_quota: whether the quota must reject the change.
+        :param refusal: another error with which the change must fail.
         """
         refused = False
 
@@ -111,7 +112,9 @@ class Steward(Actor):
             except GridError as error:
                 is_quota = isinstance(error, NoSpace) and "quota" in str(error)
                 if is_quota and not over_quota:
-                    raise Broken(POLICY_PROMISE, f"{what}: {error}; it has room") from error
+                    raise Broken(
+                        POLICY_PROMISE, f"{what} was rejected although it fits the quota: {error}"
+                    ) from error
                 refused = is_quota or (refusal is not None and isinstance(error, refusal))
                 if not refused:
                     raise
@@ -120,7 +123,7 @@ class Steward(Actor):
         if refused:
             return False
         if done and (over_quota or refusal):
-            raise Broken(POLICY_PROMISE, f"{what} was done, and must be refused")
+            raise Broken(POLICY_PROMISE, f"{what} succeeded but should have been rejected")
         if done is None:
             self._governed = None
         return bool(done)
@@ -167,7 +170,7 @@ class Steward(Actor):
                 self._throw(governed, path, {"": content}, began)
 
     async def _remove_folder(self) -> None:
-        """With all that is in it."""
+        """Remove a subfolder recursively."""
         governed = self._needed()
         if not governed.folders:
             return
@@ -183,7 +186,7 @@ class Steward(Actor):
         governed.trash.append(Thrown(path=path, files=files, kept_until=kept_until))
 
     async def _restore(self) -> None:
-        """To where it was, or to where no policy holds."""
+        """Restore a trash entry to its original path or to a path without a policy."""
         governed = self._needed()
         listed = await self._look_at_trash(governed)
         if not listed:
@@ -217,7 +220,7 @@ class Steward(Actor):
         over_quota: bool = False,
         refusal: type[GridError] | None = None,
     ) -> Thrown | None:
-        """What came back, if it did."""
+        """Restore a trash entry and return its model, or None if it was not restored."""
         governed = self._needed()
         thrown = governed.thrown(one)
         what = f"restore {one.id} to {target}"
@@ -230,7 +233,7 @@ class Steward(Actor):
             listed = await self._look_at_trash(governed)
             if listed is not None and one.id in [each.id for each in listed]:
                 raise
-            return None  # it went meanwhile, with good reason
+            return None  # the entry has expired in the meantime
         if not done:
             return None
         governed.trash.remove(thrown)
@@ -239,7 +242,7 @@ class Steward(Actor):
         return thrown
 
     async def _empty_trash(self) -> None:
-        """Of one thing in it."""
+        """Purge one entry from the trash."""
         governed = self._needed()
         listed = await self._look_at_trash(governed)
         if listed:
@@ -257,7 +260,9 @@ class Steward(Actor):
             governed.quota_files = files
 
     async def _change_replication(self) -> None:
-        """Once in a folder: of replicas that go and come nobody can say how many were there."""
+        """Change the replication, at most once per folder so that replica counts stay
+        predictable.
+        """
         governed = self._needed()
         replication = self._random.choice(self._replications)
         if replication is None or not governed.steady or governed.replication is not None:
@@ -267,14 +272,14 @@ class Steward(Actor):
         if await self._changed(f"policy of {governed.path} {replication}", order):
             governed.replication = replication
 
-    # Looks.
+    # Verification.
 
     def _needed(self) -> Governed:
         assert self._governed is not None
         return self._governed
 
     def _content_for(self, governed: Governed) -> bytes:
-        """Its length tells it from all else that is there, or in the trash."""
+        """Return contents whose length is unique among the folder's files and trash."""
         lengths = {len(data) for one in governed.trash for data in one.files.values()}
         lengths.update(map(len, governed.files.values()))
         while True:
@@ -287,21 +292,21 @@ class Steward(Actor):
         return str(self._count)
 
     async def _look(self) -> bool:
-        """Whether there was an answer.
+        """Compare the folder with the model, and return whether the grid answered.
 
-        :raises Broken: where anything is not as it must be.
+        :raises InvariantViolation: if the folder differs from the model.
         """
         governed = self._needed()
         try:
             found = await self._ask("walk", self._walk(governed.path))
             folders = await self._ask("policies", self.client.policies())
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"something in {governed.path} is gone") from None
+            raise Broken(KEPT_PROMISE, f"an entry in {governed.path} has disappeared") from None
         if found is None or folders is None:
             return False
         if found != governed.files.keys() | governed.folders:
             differ = sorted(found ^ (governed.files.keys() | governed.folders))
-            raise Broken(KEPT_PROMISE, f"{differ} are there, or not, as they must not be")
+            raise Broken(KEPT_PROMISE, f"the paths {differ} are missing or unexpected")
         said = {one.path: one for one in folders}
         self._check_policy(governed, said.get(governed.path))
         return await self._look_at_trash(governed) is not None
@@ -319,12 +324,15 @@ class Steward(Actor):
             *(said.quota_files, said.quota_bytes, said.used_files, said.used_bytes),
         )
         if found != wanted:
-            raise Broken(POLICY_PROMISE, f"{governed.path} says {found}, and should {wanted}")
+            raise Broken(
+                POLICY_PROMISE,
+                f"{governed.path} has the policy and usage {found}, expected {wanted}",
+            )
 
     async def _look_at_trash(self, governed: Governed) -> list[Trashed] | None:
-        """What is listed of it; None where there was no answer.
+        """Verify and return the folder's trash entries, or None if the grid did not answer.
 
-        :raises Broken: where something is missing, or strange.
+        :raises InvariantViolation: if an entry is missing or unexpected.
         """
         listed = await self._ask("list the trash", self._list_trash(governed.path))
         if listed is None:
@@ -338,44 +346,50 @@ class Steward(Actor):
                 return None
             has_yielded = any(one["kind"] == "trash_yielded" for one in told["events"])
             if not (has_yielded and self._damage.was_full):
-                raise Broken(POLICY_PROMISE, f"the trash lost {lost} before their time")
+                raise Broken(
+                    POLICY_PROMISE, f"the trash lost {lost} before the retention period ended"
+                )
         governed.trash = there
         return listed
 
     async def _list_trash(self, path: str) -> list[Trashed]:
         return [one async for one in self.client.list_trash() if one.path.startswith(f"{path}/")]
 
-    # In the end.
+    # Final check.
 
     async def check(self) -> None:
         governed = self._governed
         if governed is not None and not await self._look():
-            raise Broken(ERRORS_PROMISE, f"{governed.path} cannot be looked at")
+            raise Broken(
+                ERRORS_PROMISE, f"cannot inspect {governed.path} after all faults were cleared"
+            )
         for path, content in (self._outside | (governed.files if governed else {})).items():
             if not await self._check_file(path, content):
-                raise Broken(ERRORS_PROMISE, f"{path} cannot be read after all was mended")
+                raise Broken(ERRORS_PROMISE, f"cannot read {path} after all faults were cleared")
         if governed is None:
             return
         becomes = self._world.becomes
-        await becomes("files do not follow their folders", self._are_followed)
+        await becomes(
+            "files do not have the replication of their folder policy", self._are_followed
+        )
         if governed.keep_seconds == SHORT_SECONDS:
-            await becomes("the trash keeps what is over its time", self._is_trash_empty)
+            await becomes("the trash still holds expired entries", self._is_trash_empty)
 
     async def _check_file(self, path: str, content: bytes) -> bool:
-        """Whether there was an answer.
+        """Verify a file's contents, and return whether the grid answered.
 
-        :raises Broken: where it is not there, or another one.
+        :raises InvariantViolation: if the file is missing or has different contents.
         """
         try:
             found = await self._ask(f"read {path}", self.client.read_bytes(path))
         except NoSuchPath:
             raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
         if found not in (None, content):
-            raise Broken(BYTES_PROMISE, f"{path} has other contents than were acknowledged")
+            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
         return found is not None
 
     async def _are_followed(self) -> bool:
-        """Whether all files have the replication that they must have."""
+        """Return whether every file has the replication that its policy requires."""
         usual = self._world.scenario.replication
         wanted = dict.fromkeys(self._outside, usual)
         governed = self._needed()

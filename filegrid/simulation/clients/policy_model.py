@@ -1,4 +1,4 @@
-"""A folder that says what holds in it, as the client knows it that alone changes it."""
+"""The policy client's model of a folder, its policy and its trash."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from filegrid.simulation.violation import POLICY_PROMISE, Broken
 
 @dataclass(slots=True, kw_only=True)
 class Thrown:
-    """Something that was removed or replaced.
+    """The model of a removed or replaced entry in the trash.
 
-    :ivar files: contents by what follows `path` in theirs.
-    :ivar kept_until: seconds of the campaign; until then it is surely in the trash.
+    :ivar files: file contents, keyed by path relative to `path`.
+    :ivar kept_until: the simulated time until which the entry must stay in the trash.
     """
 
     path: str
@@ -27,11 +27,12 @@ class Thrown:
 
 @dataclass(slots=True, kw_only=True)
 class Governed:
-    """A folder that says what holds in it, as its steward knows it.
+    """The expected state of a folder that has a policy.
 
-    :ivar files: contents by whole paths.
-    :ivar keep_seconds: of what is removed; :ivar replication: None where it is the grid's.
-    :ivar steady: the replication was never another one.
+    :ivar files: file contents, keyed by absolute path.
+    :ivar keep_seconds: the retention period of the trash.
+    :ivar replication: the folder's replication, or None for the grid's default.
+    :ivar steady: whether the replication has never changed.
     """
 
     path: str
@@ -45,20 +46,20 @@ class Governed:
     trash: list[Thrown] = field(default_factory=list)
 
     def thrown(self, listed: Trashed) -> Thrown:
-        """What this is; no two things in the trash look alike.
+        """Return the model of a listed trash entry. The match is always unique.
 
-        :raises Broken: where nobody threw it away.
+        :raises InvariantViolation: if the client never trashed such an entry.
         """
         for one in self.trash:
             if one.is_shown_as(listed):
                 return one
-        raise Broken(POLICY_PROMISE, f"nobody threw away {listed}")
+        raise Broken(POLICY_PROMISE, f"the trash lists {listed}, which was never removed")
 
     @property
     def size(self) -> int:
         return sum(map(len, self.files.values()))
 
     def is_over(self, *, files: int, size: int) -> bool:
-        """Whether a change by so many files and bytes is beyond the quota."""
+        """Return whether adding this many files and bytes would exceed the quota."""
         too_many = files > 0 and len(self.files) + files > self.quota_files
         return too_many or (size > 0 and self.size + size > self.quota_bytes)

@@ -1,8 +1,8 @@
-"""A client with few rights, in a grid where the others may do everything.
+"""A simulated client with limited permissions, in a grid whose other clients have full access.
 
-An operator changes all the time what it may do in some rooms. It always knows that exactly, tries
-whatever it likes, and must be refused what it has no right to, and nothing else. Once an answer
-stays out it would not know, and the room is given up for a new one.
+An operator keeps changing the client's grants on a few folders. The client tries random operations,
+which must be denied exactly when it lacks the permission. If a grant has an unknown outcome, the
+client replaces that folder with a new one.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ MAX_BYTES = 9000
 ACTS = 5
 
 CHECKING = ("neighbour", "latecomer")
-"""Clients of the checkers, which come in the end."""
+"""The names of the clients that the drills create at the end of a run."""
 
 
 @dataclass(slots=True, kw_only=True)
 class Room:
-    """A folder, and what the guest may do there.
+    """A folder and the restricted client's permission on it.
 
-    :ivar files: those that are surely there, by their paths.
+    :ivar files: the contents of the files that are known to exist, keyed by path.
     """
 
     path: str
@@ -46,7 +46,7 @@ class Room:
 
 
 class Guest(Actor):
-    """One client, and the operator who grants it this and that."""
+    """A client whose grants an operator keeps changing."""
 
     def __init__(
         self, world: World, name: str, operator: GridClient, others: Sequence[Actor]
@@ -55,10 +55,10 @@ class Guest(Actor):
         self._operator = operator
         self._others = others
         self._rooms: list[Room] = []
-        self._may_see_more = False  # a room that was given up may be open to it
+        self._may_see_more = False  # an abandoned folder may still be readable
 
     async def prepare(self) -> None:
-        """Close the grid to everybody but those who are at work already."""
+        """Create grants, so that only the known clients have access to the grid."""
         operator = self._operator
         for name in [*(one.name for one in self._others), *CHECKING]:
             await operator.grant(name, "manage", "/")
@@ -70,7 +70,7 @@ class Guest(Actor):
         return self._open_room if len(self._rooms) < MAX_ROOMS else self._act
 
     async def _act(self) -> None:
-        """Some in a row, so that much is tried between two grants and after each."""
+        """Run several operations in a row, so that each grant is exercised well."""
         acts: list[Act] = [
             *(self._grant, self._grant, self._write, self._write, self._write, self._replace),
             *(self._remove, self._rename, self._read, self._read, self._list, self._pry),
@@ -79,7 +79,7 @@ class Guest(Actor):
             if len(self._rooms) == MAX_ROOMS:
                 await act()
 
-    # What an operator does.
+    # The operator's actions.
 
     async def _open_room(self) -> None:
         self._count += 1
@@ -101,10 +101,10 @@ class Guest(Actor):
         if right:
             await operator.grant(self.name, str(right), path)
             return
-        with suppress(NoSuchPath):  # there was none
+        with suppress(NoSuchPath):  # there was no grant
             await operator.revoke_grant(self.name, path)
 
-    # What the guest does.
+    # The restricted client's actions.
 
     async def _write(self) -> None:
         room = self._random.choice(self._rooms)
@@ -158,10 +158,10 @@ class Guest(Actor):
         except NoSuchPath:
             raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
         if data is not None and data != room.files[path]:
-            raise Broken(BYTES_PROMISE, f"{path} has other contents than were acknowledged")
+            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
 
     async def _list(self) -> None:
-        """Of all rooms those that it may read; or nothing, where there is none."""
+        """Verify that a listing shows only readable folders, and is denied if there are none."""
         may = max((room.right for room in self._rooms), default=Right.NONE) >= Right.READ
         if not may and self._may_see_more:
             return
@@ -169,17 +169,21 @@ class Guest(Actor):
         for room in self._rooms if listed is not None else ():
             assert listed is not None
             if (room.path in listed) is not (room.right >= Right.READ):
-                raise Broken(RIGHTS_PROMISE, f"{room.right} at {room.path}, listed are {listed}")
+                raise Broken(
+                    RIGHTS_PROMISE,
+                    f"the permission on {room.path} is {room.right}, but the listing shows "
+                    f"{listed}",
+                )
 
     async def _names(self, path: str) -> set[str]:
         return {stat.path async for stat in self.client.listdir(path)}
 
     async def _pry(self) -> None:
-        """Into what others have."""
+        """Try to read other clients' files, which must be denied."""
         others = [one for one in self._others if isinstance(one, User)]
         paths = [path for one in others for path in (one.folder, *one.contents)]
         path = self._random.choice([*paths, "/", "/nothing"])
-        if path != "/":  # which leads to its own
+        if path != "/":  # the root is visible because it contains the client's folder
             await self._sees(path, self.client.stat(path), False)
             await self._sees(path, self.client.read_bytes(path), False)
 
@@ -193,7 +197,7 @@ class Guest(Actor):
     async def _tries(
         self, what: str, change: Coroutine[Deferred[Any], Any, object], may: bool
     ) -> bool | None:
-        """Whether it was done; None where nobody knows."""
+        """Await a change and return whether it was applied, or None if the outcome is unknown."""
         refused = False
 
         async def watched() -> None:
@@ -207,13 +211,15 @@ class Guest(Actor):
 
         done = await self._done(what, watched())
         if done and not refused and not may:
-            raise Broken(RIGHTS_PROMISE, f"{self.name} {what} was done, and must be refused")
+            raise Broken(
+                RIGHTS_PROMISE, f"{self.name} {what} succeeded but should have been denied"
+            )
         return done and not refused
 
     async def _sees(
         self, path: str, question: Coroutine[Deferred[Any], Any, T], may: bool
     ) -> T | None:
-        """None where it was refused, or nobody answered."""
+        """Await a query and return its result, or None if it was denied or not answered."""
 
         async def watched() -> tuple[T | None, NotPermitted | None]:
             try:
@@ -223,12 +229,14 @@ class Guest(Actor):
 
         answer, refusal = await self._ask(f"look at {path}", watched()) or (None, None)
         if may and refusal is not None:
-            raise Broken(RIGHTS_PROMISE, f"{self.name} at {path}: {refusal}") from refusal
+            raise Broken(
+                RIGHTS_PROMISE, f"{self.name} was wrongly denied access to {path}: {refusal}"
+            ) from refusal
         if answer is not None and not may:
-            raise Broken(RIGHTS_PROMISE, f"{self.name} saw {path}, which must be refused")
+            raise Broken(RIGHTS_PROMISE, f"{self.name} accessed {path} without permission")
         return answer
 
-    # In the end.
+    # Final check.
 
     async def check(self) -> None:
         for room in self._rooms:
