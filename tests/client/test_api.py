@@ -66,7 +66,7 @@ class Attributes(ApiCase):
         self.assertEqual(self.blocking.stat("/d"), new)
 
     def test_symlink(self):
-        """A link leads to its target, and replaces a file only on request."""
+        """A link resolves to its target, and replaces an existing entry only with ``overwrite``."""
         self.put("/f", b"data")
         self.assertEqual(self.blocking.symlink("f", "/link").target, "f")
         self.assertEqual(self.read("/link"), b"data")

@@ -1,4 +1,4 @@
-"""Files of the blocking face behave as Python's raw files do."""
+"""Tests that file objects of the blocking API behave like Python's raw files."""
 
 from __future__ import annotations
 
@@ -38,7 +38,9 @@ class Reading(BlockingCase):
         self.put("/f", self.data)
 
     def test_seek_and_read(self) -> None:
-        """Reading goes on where it stopped or was sent, and ends with the file."""
+        """Reads continue from the current position, follow seeks and stop at the end of the
+        file.
+        """
         with self.blocking.open("/f", "rb") as file:
             self.assertEqual(file.seek(10), 10)
             self.assertEqual(file.read(4), self.data[10:14])
@@ -57,7 +59,7 @@ class Reading(BlockingCase):
                 file.seek(0, 9)
 
     def test_small_steps(self) -> None:
-        """Small reads in a row give the whole file, with few requests."""
+        """Small sequential reads return the whole file with few requests."""
         runs = 0
         run = self.runner.run
 
@@ -73,7 +75,7 @@ class Reading(BlockingCase):
         self.assertLess(runs, 8)
 
     def test_again_after_an_error(self) -> None:
-        """Who reads again after an error misses nothing."""
+        """Reading again after an error skips no data."""
         run = self.runner.run
         errors: list[DeadlineExceeded] = []
 
@@ -84,20 +86,20 @@ class Reading(BlockingCase):
 
         self.patch(self.runner, "run", failing)
         with self.blocking.open("/f") as file:
-            got = file.read(10) + file.read(10)  # some more is kept now
+            got = file.read(10) + file.read(10)  # fills the read buffer
             errors.append(DeadlineExceeded("no replica can be read"))
             self.assertRaises(TimeoutError, file.read, 2 * CHUNK)
             self.assertEqual(got + file.read(), self.data)
 
     def test_lines(self) -> None:
-        """Lines come as from a local file, also those that lie across what is fetched at once."""
+        """Lines match those of a local file, including lines that span buffer boundaries."""
         data = b"".join(b"%d\n" % number * (number % 7) for number in range(90_000)) + b"no end"
         self.put("/lines", data)
         with self.blocking.open("/lines") as file, io.BytesIO(data) as local:
             self.assertEqual(next(file), next(local))
             for line, other in zip(file, local, strict=True):
                 self.assertEqual(line, other)
-                if len(line) > 5 and file.tell() % 5 == 0:  # the loop goes on from where that ended
+                if len(line) > 5 and file.tell() % 5 == 0:  # iteration resumes after these reads
                     self.assertEqual(file.read(11), local.read(11))
                     self.assertEqual(file.readline(3), local.readline(3))
                     self.assertEqual(file.tell(), local.tell())
@@ -105,7 +107,7 @@ class Reading(BlockingCase):
             self.assertEqual(b"".join(file), data)
 
     def test_lines_are_cheap(self) -> None:
-        """A line costs about what it does in a buffered local file, and not a thousand times it."""
+        """Iterating over lines takes less than 30 times as long as with a buffered local file."""
         data = b"some words\n" * 100_000
         self.put("/lines", data)
 
@@ -117,11 +119,13 @@ class Reading(BlockingCase):
         local = seconds(io.BufferedReader(io.BytesIO(data)))
         with self.blocking.open("/lines") as file:
             file.read(BLOCK_BYTES)
-            file.read(1)  # the rest is in memory now
+            file.read(1)  # buffers the rest of the file
             self.assertLess(seconds(file), 30 * local)
 
     def test_ended_by_the_collector(self) -> None:
-        """Whatever thread ends a stream that was not read to its end, nobody waits for that."""
+        """Closing an unfinished stream does not block, because the garbage collector may do it in
+        any thread.
+        """
         pieces = self.blocking.stream("/f")
         next(pieces)
         self.patch(self.runner, "run", None)
@@ -143,14 +147,14 @@ class Reading(BlockingCase):
             self.assertEqual(buffered.read(), self.data)
 
     def test_one_way(self) -> None:
-        """What a file was not opened for is refused as Python's own files do."""
+        """Writing to a reader or reading from a writer raises UnsupportedOperation."""
         with self.blocking.open("/f") as reader, self.assertRaises(io.UnsupportedOperation):
             reader.write(b"x")
         with self.blocking.open("/g", "wb") as writer, self.assertRaises(io.UnsupportedOperation):
             writer.read(1)
 
     def test_closed(self) -> None:
-        """A closed file is closed, however often that is said."""
+        """Closing is idempotent, and using a closed file raises ValueError."""
         file = self.blocking.open("/f")
         self.assertTrue(file.readable() and file.seekable() and not file.writable())
         file.close()
@@ -159,7 +163,9 @@ class Reading(BlockingCase):
             self.assertRaises(ValueError, use)
 
     def test_missing(self) -> None:
-        """What is no file cannot be opened, and a mode that is none is named."""
+        """Opening a missing path or a folder, or using an unsupported mode, raises the matching
+        error.
+        """
         self.run_(self.client.mkdir("/d"))
         self.assertRaises(FileNotFoundError, self.blocking.open, "/missing")
         self.assertRaises(IsAFolder, self.blocking.open, "/d")
@@ -168,7 +174,7 @@ class Reading(BlockingCase):
 
 class Writing(BlockingCase):
     def test_published_on_close(self) -> None:
-        """What is written appears when the file is closed, whole, and not before."""
+        """A written file appears atomically when it is closed."""
         data = content(3 * CHUNK)
         with self.blocking.open("/f", "wb") as file:
             for start in range(0, len(data), 10_000):
@@ -183,7 +189,7 @@ class Writing(BlockingCase):
         file.close()
 
     def test_modes(self) -> None:
-        """wb replaces, xb refuses, ab goes on at the end or begins."""
+        """Mode wb replaces a file, xb rejects an existing one, and ab appends or creates."""
         for mode, expected in (("wb", b"1"), ("wb", b"2"), ("ab", b"23")):
             with self.blocking.open("/f", mode) as file:  # type: ignore[call-overload]
                 file.write(expected[-1:])
@@ -198,7 +204,7 @@ class Writing(BlockingCase):
         self.assertEqual((self.read("/new"), self.read("/x")), (b"begun", b""))
 
     def test_buffer_is_free(self) -> None:
-        """The caller may change, and resize, what it has written."""
+        """The caller may modify or resize its buffer after ``write`` returns."""
         buffer = bytearray(5 * 1024 * 1024)
         with self.blocking.open("/f", "wb") as file:
             file.write(buffer)
@@ -206,7 +212,7 @@ class Writing(BlockingCase):
         self.assertEqual(self.blocking.stat("/f").size, 5 * 1024 * 1024)
 
     def test_two_begin(self) -> None:
-        """Of two who append to a file that is not there yet the later one is told."""
+        """If two appenders create the same file, the second to close gets VersionConflict."""
         first, second = (self.blocking.open("/f", "ab", replication=2) for _ in range(2))
         first.write(b"first")
         second.write(b"second")
@@ -215,7 +221,7 @@ class Writing(BlockingCase):
         self.assertEqual((self.read("/f"), self.blocking.stat("/f").replication), (b"first", 2))
 
     def test_exception(self) -> None:
-        """Where the with block fails, the old file stays."""
+        """If the ``with`` block raises, the old file is kept."""
         self.put("/f", b"old")
         with self.assertRaises(KeyError), self.blocking.open("/f", "wb") as file:
             file.write(content(2 * CHUNK))
@@ -224,7 +230,7 @@ class Writing(BlockingCase):
         self.assertRaises(ValueError, file.write, b"more")
 
     def test_interrupted(self) -> None:
-        """Where Ctrl-C came in the middle of a write, nothing appears that lacks bytes."""
+        """A file is not published if Ctrl-C interrupted a write."""
         file = self.blocking.open("/f", "wb")
 
         def lose() -> None:
@@ -238,21 +244,23 @@ class Writing(BlockingCase):
         self.assertRaises(NoSuchPath, self.blocking.stat, "/f")
 
     def test_forgotten(self) -> None:
-        """A file that is forgotten without being closed is not published, and told of."""
+        """A file that is garbage-collected without being closed is not published, and a warning is
+        issued.
+        """
         file = self.blocking.open("/f", "wb")
         file.write(content(2 * CHUNK))
         with warnings.catch_warnings(record=True) as caught:
             warnings.simplefilter("always")
             del file
             gc.collect()
-        # The collector may come upon what earlier tests left, too.
+        # The collection may also warn about objects left by earlier tests.
         told = [one for one in caught if "/f" in str(one.message)]
         self.assertEqual([one.category for one in told], [RuntimeWarning])
         self.grid.advance(1)
         self.assertRaises(NoSuchPath, self.blocking.stat, "/f")
 
     def test_failed_write(self) -> None:
-        """After a write that failed the file cannot be published any more, and close says why."""
+        """After a failed write, ``close`` raises the error instead of publishing the file."""
         client = self.new_client("client-2", timeout_seconds=3)
         self.blocking.client = client
         file = self.blocking.open("/f", "wb")
@@ -267,7 +275,7 @@ class Writing(BlockingCase):
 
 
 class Few(io.RawIOBase):
-    """Takes three bytes at a time, and then none."""
+    """A raw file that accepts three bytes per write until it is full."""
 
     def __init__(self, most: int) -> None:
         super().__init__()
@@ -283,15 +291,19 @@ class Few(io.RawIOBase):
 
 class Verbs(BlockingCase):
     def test_partial_writes(self) -> None:
-        """All bytes reach a file object that takes few at a time, or the caller is told."""
+        """``get`` completes short writes, and raises BlockingIOError if the target accepts no
+        more.
+        """
         self.put("/f", b"0123456789")
         whole, full = Few(100), Few(5)
-        self.blocking.get("/f", whole)  # type: ignore[arg-type]  # as all raw files
+        self.blocking.get("/f", whole)  # type: ignore[arg-type]  # a raw file
         self.assertEqual(whole.taken, b"0123456789")
         self.assertRaises(BlockingIOError, self.blocking.get, "/f", full)
 
     def test_pipes(self) -> None:
-        """The caller opens them: whoever waits there for the other end can be interrupted."""
+        """Named pipes are opened in the caller's thread, so that a blocked open can be
+        interrupted.
+        """
         pipe = Path(self.mktemp())
         os.mkfifo(pipe)
         for verb in ("put", "get"):
@@ -306,14 +318,14 @@ class Verbs(BlockingCase):
         self.assertEqual(os.read(reader, 10), b"through")
 
     def test_built_in_errors(self) -> None:
-        """Errors have what those look at who catch the built-in ones."""
+        """Errors have the ``errno`` and ``filename`` attributes of the built-in errors."""
         with self.assertRaises(FileNotFoundError) as caught:
             self.blocking.stat("/nothing")
         error = caught.exception
         self.assertEqual((error.errno, error.filename), (errno.ENOENT, "/nothing"))
 
     def test_all(self) -> None:
-        """The verbs of the blocking face do what those of the asynchronous client do."""
+        """The methods of the blocking API behave like those of the asynchronous client."""
         grid = self.blocking
         grid.put(io.BytesIO(b"stream"), "/s")
         self.assertRaises(AlreadyExists, grid.put, io.BytesIO(b"again"), "/s")
@@ -336,9 +348,9 @@ class Verbs(BlockingCase):
         self.assertEqual(grid.status()["files"], 2)
 
     def test_path_objects(self) -> None:
-        """Wherever a path in the grid is taken, an object of pathlib does as well."""
+        """Every method that takes a grid path also accepts a pathlib object."""
         grid, top = self.blocking, PurePosixPath("/d")
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # the heads agree on their features
         one, two = top / "one", top / "two"
         grid.mkdir(top)
         grid.put(io.BytesIO(b"stream"), one, metadata={"a": "b"})
@@ -372,12 +384,12 @@ class Verbs(BlockingCase):
             partial(grid.grant, "*", "change"),
             partial(grid.revoke_grant, "*"),
         ):
-            self.assertRaises(NotPermitted, verb, top)  # for operators
+            self.assertRaises(NotPermitted, verb, top)  # requires an operator
         self.assertEqual(grid.grants(top), [])
         self.assertEqual(grid.share(top).path, "/d")
 
     def test_no_paths(self) -> None:
-        """What is no path is refused by what it is."""
+        """An argument that is not a path raises a TypeError that names its type."""
         for path in (b"/d", 7, None):
             for verb in (self.blocking.stat, self.blocking.open, self.blocking.mkdir):
                 error = self.assertRaises(TypeError, verb, path)

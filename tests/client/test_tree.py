@@ -1,4 +1,4 @@
-"""Whole folders, up and down."""
+"""Tests for uploading and downloading whole folders."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from tests.grid.case import CHUNK, GridCase, content
 class TreeCase(GridCase):
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(1)  # by then the heads know which release all of them run
+        self.grid.advance(1)  # until the heads agree on their features
         self.local = Path(self.mktemp())
         self.local.mkdir()
         self.expected = self.moved = 0
@@ -104,7 +104,9 @@ def files_below(folder: Path) -> dict[str, bytes | None]:
 
 
 def looks(folder: Path) -> dict[str, tuple[str, int, str]]:
-    """Kind and permissions, time, and where it leads, of all that is below, and of the folder."""
+    """Return the type and mode, modification time and link target of a folder and everything below
+    it.
+    """
     found = {}
     for path in (folder, *folder.rglob("*")):
         info = path.lstat()
@@ -115,7 +117,7 @@ def looks(folder: Path) -> dict[str, tuple[str, int, str]]:
 
 
 class Twins(TreeCase):
-    """Permissions, times and links, there and back."""
+    """Round trips of permissions, modification times and symbolic links."""
 
     def fill(self) -> None:
         (self.local / "shut").mkdir()
@@ -134,7 +136,7 @@ class Twins(TreeCase):
         self.addCleanup((self.local / "shut").chmod, 0o700)
 
     def test_there_and_back(self) -> None:
-        """What comes back looks as what went, folders that may not be written to with it."""
+        """A downloaded tree has the attributes of the uploaded one, including read-only folders."""
         self.fill()
         self.upload("/copy")
         back = Path(self.mktemp())
@@ -154,7 +156,7 @@ class Twins(TreeCase):
         self.assertEqual(self.run_(self.client.stat("/copy")), before)
 
     def test_changed_alone(self) -> None:
-        """Permissions, times and links that have changed travel without the files."""
+        """Changed permissions, times and links are transferred without resending file contents."""
         self.fill()
         self.upload("/copy")
         back = Path(self.mktemp())
@@ -171,16 +173,16 @@ class Twins(TreeCase):
         self.upload("/copy", overwrite=True)
         self.assertEqual((self.moved, self.trashed()), (0, ["/copy/inside"]))
         self.forget()
-        self.download("/copy", back)  # which changes nothing of this machine
+        self.download("/copy", back)  # changes no existing local file
         self.assertEqual(self.names_failed(), ["inside"])
         self.assertEqual((back / "shut" / "secret").stat().st_mode & 0o777, 0o600)
         self.download("/copy", back, overwrite=True)
         wanted, found = looks(self.local), looks(back)
-        del wanted["."], found["."]  # it was there before, and is its user's
+        del wanted["."], found["."]  # an existing target keeps its attributes
         self.assertEqual(found, wanted)
 
     def test_checksum(self) -> None:
-        """A file that was changed behind its length and time is found by its bytes."""
+        """``checksum`` detects a changed file whose size and modification time are the same."""
         (self.local / "f").write_bytes(b"before")
         self.upload("/copy")
         info = (self.local / "f").stat()
@@ -200,7 +202,7 @@ class Twins(TreeCase):
         self.assertEqual((back / "f").read_bytes(), b"after!")
 
     def test_link_becomes_folder(self) -> None:
-        """A link that the grid sent does not lead what it sends later out of the target."""
+        """A downloaded link cannot redirect a later download outside the target folder."""
         outside = Path(self.mktemp()).absolute()
         outside.mkdir()
         (self.local / "x").symlink_to(outside)
@@ -228,7 +230,7 @@ class Trees(TreeCase):
         (self.local / "\u00e9 \n").write_bytes(b"odd name")
 
     def test_pipe(self) -> None:
-        """A small file that goes into a pipe is there, and the pipe stays one."""
+        """Downloading a small file to a named pipe writes into the pipe and does not replace it."""
         self.run_(self.client.write_bytes("/f", b"small"))
         pipe = self.local / "pipe"
         os.mkfifo(pipe)
@@ -238,7 +240,7 @@ class Trees(TreeCase):
         self.assertEqual((os.read(reader, 10), pipe.is_fifo()), (b"small", True))
 
     def test_there_and_back(self) -> None:
-        """A folder that is uploaded and downloaded is the same, and all of it was told of."""
+        """A folder survives a round trip unchanged, and progress reports cover every byte."""
         self.fill()
         self.upload("/copy")
         self.assertEqual(self.expected, self.moved)
@@ -254,7 +256,9 @@ class Trees(TreeCase):
         self.assertEqual(self.run_(usage(self.client, "/copy/a/f3")).bytes, 300)
 
     def test_far_away(self) -> None:
-        """Folders do not wait for each other: 60 of a single file take fewer round trips."""
+        """Folders are transferred concurrently: 60 one-file folders take fewer than 40 round
+        trips.
+        """
         for number in range(60):
             (self.local / f"d{number}").mkdir()
             (self.local / f"d{number}" / "f").write_bytes(content(100, number))
@@ -269,7 +273,7 @@ class Trees(TreeCase):
         self.assertLess(self.grid.clock.seconds() - begun, 40 * 0.02)
 
     def test_into_the_root(self) -> None:
-        """The root can hold what a local folder holds, and give it back."""
+        """A folder can be uploaded to the grid's root and downloaded from it."""
         self.fill()
         self.upload("/")
         back = Path(self.mktemp())
@@ -277,7 +281,9 @@ class Trees(TreeCase):
         self.assertEqual(files_below(back), files_below(self.local))
 
     def test_up_again(self) -> None:
-        """What is there already is not sent again, and replaced only where that was asked for."""
+        """A repeated upload skips identical files, and replaces changed ones only with
+        ``overwrite``.
+        """
         self.fill()
         self.upload("/copy")
         self.forget()
@@ -303,7 +309,9 @@ class Trees(TreeCase):
         self.assertEqual(files_below(back), files_below(self.local))
 
     def test_down_again(self) -> None:
-        """Likewise the other way."""
+        """A repeated download skips identical files, and replaces changed ones only with
+        ``overwrite``.
+        """
         self.fill()
         self.upload("/copy")
         self.download("/copy", back := Path(self.mktemp()))
@@ -321,7 +329,9 @@ class Trees(TreeCase):
         self.assertEqual(files_below(back), files_below(self.local))
 
     def test_other_replication(self) -> None:
-        """The same bytes with another number of replicas are not the same file."""
+        """A file with the same contents is replaced if a different replication factor is
+        requested.
+        """
         (self.local / "f").write_bytes(b"same")
         self.upload("/copy")
         for asked, expected in ((3, 3), (2, 2)):
@@ -339,7 +349,9 @@ class Trees(TreeCase):
         self.assertEqual((self.kept, self.trashed()), (4, ["/copy/f"]))
 
     def test_large_folder(self) -> None:
-        """A folder that takes several pages is compared as well, whatever else the grid has."""
+        """Unchanged files are skipped in a folder whose listing has several pages and extra
+        entries.
+        """
         self.patch(namespace, "LIST_PAGE", 10)
         self.fill()
         self.upload("/copy")
@@ -350,7 +362,7 @@ class Trees(TreeCase):
         self.assertEqual((self.failed, self.moved, self.trashed()), ([], 0, []))
 
     def test_names(self) -> None:
-        """Names that are not UTF-8 come back as they were; the grid has them as text."""
+        """Names that are not UTF-8 are escaped in the grid and restored on download."""
         for name in (b"f\xff", b"d\xff/f", b"d/\xfe", b"d/good"):
             path = Path(os.fsdecode(os.fsencode(self.local) + b"/" + name))
             path.parent.mkdir(exist_ok=True)
@@ -362,7 +374,9 @@ class Trees(TreeCase):
         self.assertEqual((self.failed, files_below(back)), ([], files_below(self.local)))
 
     def test_long_paths(self) -> None:
-        """A file whose path would be too long is named as such, and the others come."""
+        """A file whose path would be too long fails with InvalidPath, and the others are
+        uploaded.
+        """
         for name in ("a" * 100, "f"):
             (self.local / name).write_bytes(b"x")
         folder = 16 * f"/{'d' * 250}"
@@ -372,7 +386,7 @@ class Trees(TreeCase):
         self.assertEqual(self.read(f"{folder}/f"), b"x")
 
     def test_unfinished(self) -> None:
-        """What a download that was killed left behind is not stored."""
+        """Partial files left by a killed download are not uploaded."""
         LocalTarget(self.local / "f", overwrite=False, token="0123abcd")
         (self.local / ".f.filegrid-part-no").write_bytes(b"no such")
         self.assertEqual(len(files_below(self.local)), 2)
@@ -381,7 +395,9 @@ class Trees(TreeCase):
         self.assertEqual([entry.name for entry in found], [".f.filegrid-part-no"])
 
     def test_grows_meanwhile(self) -> None:
-        """A log that is written to is stored as it was when its upload began, and that is told."""
+        """A growing file is stored as it was when the upload began, with a notice; a rewritten file
+        is rejected.
+        """
         log = self.local / "log"
         log.write_bytes(before := content(2 * CHUNK + 100))
         told: list[str] = []
@@ -408,7 +424,9 @@ class Trees(TreeCase):
         self.assertRaises(NoSuchPath, self.read, "/rewritten")
 
     def test_links_lead_nowhere(self) -> None:
-        """Nothing is written through links below the target: the grid may have sent them."""
+        """Nothing is written through links inside the target, because they may have come from the
+        grid.
+        """
         outside = self.local / "outside"
         outside.mkdir()
         (outside / "file").write_bytes(b"mine")
@@ -430,7 +448,9 @@ class Trees(TreeCase):
         self.assertEqual(files_below(outside), {"file": b"mine"})
 
     def test_left_out(self) -> None:
-        """With links followed, those to folders, and broken ones, are named; pipes are always."""
+        """When links are followed, broken links and links to folders are reported and skipped.
+        Pipes always are.
+        """
         (self.local / "real").write_bytes(b"real")
         (self.local / "link").symlink_to("real")
         (self.local / "broken").symlink_to("nowhere")
@@ -450,7 +470,7 @@ class Trees(TreeCase):
         self.assertEqual(self.read("/links/real"), b"really")
 
     def test_sources_that_cannot_be_looked_at(self) -> None:
-        """Of several, one that the system does not even look at keeps no other back."""
+        """A source that cannot be examined does not keep the other sources from being uploaded."""
         (self.local / "good").write_bytes(b"good")
         sources = [self.local / ("long" * 100), self.local / "good"]
         self.run_(
@@ -468,7 +488,7 @@ class Trees(TreeCase):
         self.assertEqual(self.read("/good"), b"good")
 
     def test_over_a_file(self) -> None:
-        """A folder does not replace a file, on neither side."""
+        """A folder does not replace a file, in either direction."""
         self.put("/f", b"x")
         with self.assertRaises(NotAFolder):
             self.upload("/f")
@@ -481,7 +501,7 @@ class Trees(TreeCase):
         self.assertIn("sub", str(self.failed[0]))
 
     def test_one_damaged_file(self) -> None:
-        """One file that cannot be downloaded is told of, and the others come."""
+        """A corrupt file is reported, and the other files are downloaded."""
         self.put("/good", b"good")
         self.put("/bad", b"bad")
         for server in self.holders("/bad"):
@@ -492,7 +512,7 @@ class Trees(TreeCase):
         self.assertEqual([type(error) for error in self.failed], [IntegrityError])
 
     def test_folder_removed_meanwhile(self) -> None:
-        """A folder that somebody removes while all is downloaded, or counted, is all that lacks."""
+        """A folder that is removed during a download is reported, and the rest is downloaded."""
         for folder in "abc":
             self.run_(self.client.mkdir(f"/d/{folder}", parents=True))
             self.put(f"/d/{folder}/f", content(100))
@@ -510,7 +530,9 @@ class Trees(TreeCase):
         self.assertEqual([type(error) for error in self.failed], [NoSuchPath])
 
     def test_full(self) -> None:
-        """Whatever could not be stored is named, also where one answer refused many."""
+        """On a full grid, each file is reported by name, even if one response rejected a whole
+        batch.
+        """
         for machine in self.grid.chunk_servers:
             machine.disk.capacity_bytes = 2000
         for number in range(3):
@@ -525,7 +547,7 @@ class Trees(TreeCase):
         self.assertEqual({type(error) for error in self.failed}, {NoSpace})
 
     def test_grid_goes_away(self) -> None:
-        """Where the grid is gone, the rest of the files is not tried one by one."""
+        """If the grid is unreachable, the upload stops instead of timing out on each file."""
         self.fill()
         self.client = self.new_client("client-2", timeout_seconds=2)
         self.upload("/copy")

@@ -1,4 +1,4 @@
-"""`filegrid bench`, over a simulated grid."""
+"""Tests for `filegrid bench` on a simulated grid."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class BenchTests(CommandCase):
         return json.loads(self.do("ls", "/", "--json"))
 
     def test_figures(self) -> None:
-        """Every kind of work has its figures, and nothing is left of it."""
+        """Every workload reports its figures, and the benchmark leaves no files behind."""
         figures = json.loads(self.do(*SMALL, "--json"))
         self.assertEqual(
             list(figures),
@@ -47,14 +47,14 @@ class BenchTests(CommandCase):
         self.assertEqual(self.left(), [])
 
     def test_lines(self) -> None:
-        """People get a line for each kind of work."""
+        """The text output has one line per workload."""
         lines = self.do(*SMALL).splitlines()
         self.assertEqual(len(lines), 10)
         self.assertIn("MiB/s", lines[0])
         self.assertIn("3 in flight", lines[3])
 
     def test_failure(self) -> None:
-        """Where an operation fails the command says so, and leaves nothing behind either."""
+        """If an operation fails, the command reports the error and still removes its files."""
 
         def away(client: GridClient, path: str = "/") -> AsyncIterator[Stat]:
             raise Unavailable("no head leads", path)

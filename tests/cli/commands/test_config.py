@@ -1,4 +1,4 @@
-"""`filegrid config`, which an installed command has without a checkout."""
+"""Tests for `filegrid config`, which prints sample configurations without a source checkout."""
 
 from __future__ import annotations
 
@@ -14,13 +14,15 @@ TAP = Path(__file__).parents[3] / "tap"
 
 class SampleTests(RunTest):
     def test_settings(self) -> None:
-        """Whatever sample there is for a service can be printed."""
+        """Every sample configuration can be printed, and an unknown name is a usage error."""
         for path in TAP.glob("*.toml"):
             self.assertEqual(self.result("config", path.stem), (0, path.read_text(), ""))
         self.assertEqual(self.result("config", "nonsense")[0], 2)
 
     def test_unit(self) -> None:
-        """systemd finds no fault in the unit, which starts the twistd of this environment."""
+        """The systemd unit starts this environment's twistd and passes ``systemd-analyze
+        verify``.
+        """
         code, unit, _ = self.result("config", "systemd")
         self.assertEqual(code, 0)
         self.assertIn(f"ExecStart={Path(sys.executable).parent}/twistd -n ", unit)

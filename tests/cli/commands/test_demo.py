@@ -1,4 +1,4 @@
-"""The demo, without its grid: what it leaves behind, and how its acts run side by side."""
+"""Tests for the demo that need no grid: cleanup, fault timing and output."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from filegrid.errors import DeadlineExceeded, NoSpace, Unavailable
 
 
 class CleanUpTests(SynchronousTestCase):
-    """However it ends, nothing stays."""
+    """The demo removes its folder however it ends."""
 
     def ends(self, error: BaseException) -> tuple[int, str]:
-        """Exit code and words of a demo that meets `error` as its nodes start."""
+        """Return the exit code and output of a demo whose nodes raise `error` on start."""
         folder = Path(self.mktemp())
         folder.mkdir()
         self.patch(tempfile, "tempdir", str(folder))
@@ -41,32 +41,32 @@ class CleanUpTests(SynchronousTestCase):
         return code, out.getvalue()
 
     def test_failure(self) -> None:
-        """A demo that fails says why in a line, and removes its folder."""
+        """A failed demo prints a one-line error and removes its folder."""
         code, said = self.ends(Unavailable("did not start: port taken", "chunk-1"))
         self.assertEqual(code, 5)
         self.assertIn("filegrid: chunk-1: did not start: port taken", said)
         self.assertNotIn("Done", said)
 
     def test_interrupted(self) -> None:
-        """So does one that meets Ctrl-C."""
+        """A demo interrupted by Ctrl-C exits with 130 and removes its folder."""
         self.assertEqual(self.ends(KeyboardInterrupt())[0], 130)
 
 
 class MeanwhileTests(SynchronousTestCase):
-    """A transfer, and what befalls it."""
+    """Fault injection during a transfer."""
 
     def demo(self) -> _Demo:
         return _Demo(Console(file=io.StringIO()), LocalGrid("nowhere"), Path("nowhere"))
 
     def test_at_the_same_time(self) -> None:
-        """The disaster strikes while the transfer is on its way."""
+        """The fault is injected while the transfer is running."""
         struck = threading.Event()
         seen: list[bool] = []
         self.demo()._interrupt(lambda: seen.append(struck.wait(5)), struck.set)
         self.assertEqual(seen, [True])
 
     def test_transfer_fails(self) -> None:
-        """An error of the transfer is the demo's."""
+        """An error in the transfer propagates to the demo."""
 
         def transfer() -> None:
             raise NoSpace("full")
@@ -91,7 +91,9 @@ class ReportTests(SynchronousTestCase):
         self.assertRaises(DeadlineExceeded, self.demo._leader, client)
 
     def test_makes_its_own_files(self) -> None:
-        """The stand-alone executable has no source files that it could upload."""
+        """The demo generates its files, because the stand-alone executable has no source files to
+        upload.
+        """
         self.patch(demo, "_BIG_BYTES", 0)
         self.demo._local.mkdir(parents=True)
         _, small = self.demo._make_files()

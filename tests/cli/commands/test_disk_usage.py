@@ -1,4 +1,4 @@
-"""What takes the room of the grid, as commands show it."""
+"""Tests for `filegrid du`, `filegrid df` and the errors of a full grid."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ class Space(CommandCase):
         self.put("/h", b"12345")
 
     def test_du(self) -> None:
-        """Each folder is shown with all that is below it, as deep as is asked for."""
+        """``du`` shows recursive totals down to the requested depth."""
         whole = f"{CHUNK + 105}\t3 files\t/\n"
         top = f"{CHUNK + 100}\t2 files\t/d\n5\t1 files\t/h\n"
         self.assertEqual(self.do("du", "-d", "1"), top + whole)
@@ -28,7 +28,9 @@ class Space(CommandCase):
         self.assertEqual(self.json("du", "/h", "-d", "1")["entries"], [])
 
     def test_df(self) -> None:
-        """Files, the trash, what was removed for good and every replica are accounted for."""
+        """``df`` accounts for files, the trash, chunks awaiting garbage collection and all
+        replicas.
+        """
         self.do("rm", "/h")
         self.do("rm", "/d/f", "--now")
         self.grid.advance(5)
@@ -46,10 +48,10 @@ class Space(CommandCase):
         self.assertEqual(self.json("df")["total"]["chunk_bytes"], 3 * 105)
 
     def test_full(self) -> None:
-        """Whoever finds the grid full is told when removing something helps."""
+        """The error for a full grid says when the space of removed files will be reclaimed."""
         self.do("rm", "/d/f", "--now")
         for machine in self.grid.chunk_servers:
-            machine.disk.capacity_bytes = 257 * 1024 * 1024  # of which 256 MiB are held back
+            machine.disk.capacity_bytes = 257 * 1024 * 1024  # 256 MiB of this is reserved
         self.grid.advance(20)
         code, error = self.fails("put", self.local("big", content(20 * CHUNK)), "/big")
         self.assertEqual(code, 8)

@@ -1,4 +1,4 @@
-"""`filegrid watch`, and `filegrid events` of who changed what."""
+"""Tests for `filegrid watch` and the audit log in `filegrid events`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Histories(CommandCase):
         self.blocking.rename("/a/b", "/c")
 
     def test_watch(self) -> None:
-        """One line for each change, flushed as it comes; Ctrl-C ends it without a word."""
+        """``watch`` prints one line per change, and exits without a message on Ctrl-C."""
         real = BlockingWatch.__next__
         left = [3]
 
@@ -49,7 +49,7 @@ class Histories(CommandCase):
         self.assertEqual((put["who"], put["is_folder"]), ("client-1", False))
 
     def test_who(self) -> None:
-        """Whose changes are listed, of files and of the grid itself; or all at a path."""
+        """``events`` filters file and administrative changes by user or by path."""
         self.do("policy", "set", "/c", "--replication", "2")
         self.do("drain", "chunk-5")
         mine = self.do("events", "--who", "client-1")

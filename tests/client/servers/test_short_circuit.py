@@ -1,4 +1,4 @@
-"""Short-circuit reads, with a lender and files in memory."""
+"""Tests for short-circuit reads, with a fake local chunk server and in-memory files."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ OFFSET = 8192
 
 
 def chunk_of(number: int, data: bytes = DATA) -> tuple[Chunk, bytes]:
-    """A chunk, and the file that it is in."""
+    """Return a chunk and the contents of its replica file."""
     hasher = ChunkHasher()
     hasher.update(data)
     chunk = Chunk(id=ChunkId(bytes(15) + bytes([number])), length=len(data), digest=hasher.digest())
@@ -47,7 +47,7 @@ def chunk_of(number: int, data: bytes = DATA) -> tuple[Chunk, bytes]:
 
 
 class MemoryFile:
-    """A lent file."""
+    """An in-memory stand-in for a file descriptor passed by a chunk server."""
 
     def __init__(self, content: bytes, *, cached: bool = True) -> None:
         self.content = bytearray(content)
@@ -68,7 +68,9 @@ class MemoryFile:
 
 
 class Lender:
-    """The lending, the pool and the link of a server on this machine, in one."""
+    """A fake local chunk server that also acts as the connection pool, the link and the descriptor
+    channel.
+    """
 
     def __init__(self) -> None:
         self.files: dict[ChunkId, MemoryFile] = {}
@@ -104,7 +106,7 @@ class ShortCircuitTests(SynchronousTestCase):
         network = SimulatedNetwork(self.clock, random.Random(1))
         self.runtime = Runtime(
             clock=self.clock,
-            network=network.host("me", None),  # type: ignore[arg-type]  # nobody dials
+            network=network.host("me", None),  # type: ignore[arg-type]  # never connects
             disk=SimulatedDisk(random.Random(2)),
             threads=SimulatedThreads(self.clock),
             random=random.Random(3),
@@ -134,7 +136,7 @@ class ShortCircuitTests(SynchronousTestCase):
         return found
 
     def test_reads(self) -> None:
-        """The bytes come from the file, in batches and from the middle, with one request."""
+        """One request to the server is enough for whole and partial reads, cached or not."""
         self.assertEqual(self.read(0, len(DATA)), DATA)
         self.assertEqual(self.read(BLOCK_BYTES, 2 * BLOCK_BYTES), DATA[BLOCK_BYTES:][:BLOCK_BYTES])
         self.file.cached = False
@@ -142,7 +144,7 @@ class ShortCircuitTests(SynchronousTestCase):
         self.assertEqual(self.lender.asked, 1)
 
     def refused(self, kind: type[Exception]) -> None:
-        """A read of the second block fails so, and the file is let go."""
+        """Assert that reading the second block raises `kind` and closes the file."""
         local_chunk = self.borrow()
         assert local_chunk is not None
         read = ShortCircuitRead(
@@ -154,26 +156,28 @@ class ShortCircuitTests(SynchronousTestCase):
         self.assertTrue(self.file.closed)
 
     def test_verifies(self) -> None:
-        """A flipped bit is never handed on, whether it is in memory or not (R21)."""
+        """A flipped bit is detected, whether or not the block is in the page cache (R21)."""
         self.file.content[OFFSET + BLOCK_BYTES + 5] ^= 1
         self.refused(IntegrityError)
         self.file.closed, self.file.cached = False, False
         self.refused(IntegrityError)
 
     def test_ends_too_early(self) -> None:
-        """A file that was cut is damaged."""
+        """A truncated replica file raises IntegrityError."""
         self.borrow()
         del self.file.content[OFFSET + BLOCK_BYTES + 5 :]
         self.refused(IntegrityError)
 
     def test_disk_fails(self) -> None:
-        """What cannot be read says nothing about the replica."""
+        """An I/O error raises Unavailable, because it does not show that the replica is corrupt."""
         self.borrow()
         self.file.broken = True
         self.refused(Unavailable)
 
     def test_disk_hangs(self) -> None:
-        """A disk that gives nothing is left for another replica after some seconds."""
+        """A read from a hung disk times out with Unavailable, so that another replica can be
+        tried.
+        """
         local_chunk = self.borrow()
         assert local_chunk is not None
         self.file.cached = False
@@ -185,13 +189,15 @@ class ShortCircuitTests(SynchronousTestCase):
         self.failureResultOf(running, Unavailable)
 
     def test_damaged_digests(self) -> None:
-        """Block digests that do not make up the chunk's are not believed: the network is used."""
+        """The local file is not used if its block digests do not match the chunk's digest."""
         self.file.content[-1] ^= 1
         self.assertIsNone(self.borrow())
         self.assertTrue(self.file.closed)
 
     def test_falls_back(self) -> None:
-        """A server that lends nothing is not asked again for some time; nor one elsewhere."""
+        """A server that passes no descriptor is not asked again for a while, and a remote server is
+        never asked.
+        """
         other, _ = chunk_of(2)
         self.assertIsNone(self.borrow(other))
         self.assertIsNone(self.borrow())
@@ -201,8 +207,8 @@ class ShortCircuitTests(SynchronousTestCase):
         self.assertIsNone(self.borrow())
         self.assertEqual(self.lender.asked, 1)
 
-    def test_closes_what_nobody_reads(self) -> None:
-        """A file is closed some time after the last read, so that its space can be free."""
+    def test_closes_idle_files(self) -> None:
+        """An idle file is closed after a timeout, so that its disk space can be freed."""
         self.borrow()
         self.clock.advance(IDLE_SECONDS - 1)
         self.read(0, BLOCK_BYTES)
@@ -212,7 +218,7 @@ class ShortCircuitTests(SynchronousTestCase):
         self.assertTrue(self.file.closed)
 
     def test_bounded(self) -> None:
-        """Only so many files are open; a read that is under way keeps its own."""
+        """The number of open files is limited, but a file stays open while a read uses it."""
         local_chunk = self.borrow()
         assert local_chunk is not None
         local_chunk.use()

@@ -1,4 +1,4 @@
-"""Patterns, as people know them from rsync."""
+"""Tests for rsync-style exclude patterns."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ CASES = {
 
 class Patterns(SynchronousTestCase):
     def test_match(self) -> None:
-        """What each pattern leaves out, and what not; a slash at the end is a folder's."""
+        """Each pattern matches the expected paths and no others. A trailing slash marks a
+        folder.
+        """
         for pattern, cases in CASES.items():
             excludes = Excludes([pattern])
             for is_match, paths in zip((True, False), cases, strict=True):
@@ -40,14 +42,14 @@ class Patterns(SynchronousTestCase):
                     self.assertEqual(found, is_match, f"{pattern!r} and {path!r}")
 
     def test_several(self) -> None:
-        """One that matches is enough; without any nothing does."""
+        """A path is excluded if any pattern matches, and an empty list excludes nothing."""
         excludes = Excludes(["b/", "a"])
         self.assertTrue(excludes.match("a", is_folder=False))
         self.assertFalse(excludes.match("b", is_folder=False))
         self.assertFalse(NOTHING.match("a", is_folder=False) or bool(NOTHING))
 
-    def test_senseless(self) -> None:
-        """One that can only be a slip is refused, by name."""
+    def test_invalid(self) -> None:
+        """An empty or malformed pattern raises InvalidRequest."""
         for pattern in ("", "/", "[z-a]", "[[:digits:]]"):
             with self.assertRaises(InvalidRequest):
                 Excludes([pattern])

@@ -1,4 +1,4 @@
-"""Names of files on both sides."""
+"""Tests for converting file names between the local file system and the grid."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ PIECES = [b"a", b"FE", b"F", b"8", "é".encode(), MARK.encode(), MARK.encode()[:
 
 class Names(SynchronousTestCase):
     def test_escaped(self) -> None:
-        """Only bytes that are no UTF-8, and what looks like them, have another name."""
+        """Only invalid UTF-8, and text that looks like an escape sequence, is escaped."""
         for local, name in (
             (b"plain", "plain"),
             ("é\n ".encode(), "é\n "),
@@ -27,13 +27,13 @@ class Names(SynchronousTestCase):
             self.assertEqual(os.fsencode(local_name(name)), local)
 
     @given(st.lists(st.sampled_from(PIECES)).map(b"".join))
-    def test_there_and_back(self, local: bytes) -> None:
-        """Every name comes back as it was, and travels as UTF-8."""
+    def test_local_name_round_trip(self, local: bytes) -> None:
+        """Every local name converts to valid UTF-8 and back without change."""
         name = grid_name(os.fsdecode(local))
         name.encode()
         self.assertEqual(os.fsencode(local_name(name)), local)
 
     @given(st.text(f"a8BCFE9é{MARK}"))
-    def test_back_and_there(self, name: str) -> None:
-        """No two names of the grid are one here."""
+    def test_grid_name_round_trip(self, name: str) -> None:
+        """Every grid name converts to a local name and back, so no two names collide."""
         self.assertEqual(grid_name(local_name(name)), name)

@@ -107,7 +107,7 @@ class Backups(SyncCase):
         self.test_local()
 
     def test_inside_target(self) -> None:
-        """Neither this run's backups nor those of earlier runs beside them are deleted."""
+        """``delete`` spares this run's backups and those of earlier runs next to them."""
         self.up(delete=True, backup_dir=".old/[1]")
         self.down(delete=True, backup_dir=".old/[1]")
         self.assertEqual(self.up(delete=True, backup_dir=".old/2").deleted, 0)
@@ -119,7 +119,9 @@ class Backups(SyncCase):
         self.assertEqual(self.read("/copy/kept*/same"), b"changed")
 
     def test_failed_backup(self) -> None:
-        """A file without a backup is not replaced, and links in the backups are not followed."""
+        """A file whose backup fails is not replaced, and links in the backup folder are not
+        followed.
+        """
         old, outside = Path(self.mktemp()).absolute(), Path(self.mktemp()).absolute()
         old.mkdir(), outside.mkdir()
         (old / "d").symlink_to(outside)
@@ -136,7 +138,9 @@ class Backups(SyncCase):
 
 class Deletions(SyncCase):
     def test_max_delete(self) -> None:
-        """A folder counts with its contents, and is spared whole."""
+        """A folder counts against the limit with its contents, and is either deleted or kept
+        whole.
+        """
         self.write({"a": b"", "b": b"", "d/1": b"", "d/2": b"", "stays": b""})
         self.up(), self.down()
         self.local = Path(self.mktemp())

@@ -1,4 +1,4 @@
-"""Folders made alike, either way, on good days and bad ones."""
+"""Tests for syncing folders in both directions, with and without failures."""
 
 from __future__ import annotations
 
@@ -56,13 +56,17 @@ class SyncCase(TreeCase):
         self.assertEqual(files_below(self.back), files_below(self.local))
 
     def looks_within(self, folder: Path) -> dict[str, tuple[str, int, str]]:
-        """Without the folder itself, which is its user's where it was there before."""
+        """Return the attributes of a folder's contents. Sync leaves an existing target folder's own
+        attributes alone.
+        """
         return {name: found for name, found in looks(folder).items() if name != "."}
 
 
 class Syncs(SyncCase):
     def test_story(self) -> None:
-        """Only what has changed is moved, either way; a dry run says the same, and does nothing."""
+        """Only changes are transferred, in either direction; a dry run reports the same actions and
+        changes nothing.
+        """
         self.write({"a": b"a", "d/b": b"b", "d/deep/large": content(2 * CHUNK), "old/c": b"c"})
         self.assertEqual((self.up().sent, self.down().sent), (4, 4))
         self.assertAlike()
@@ -84,7 +88,9 @@ class Syncs(SyncCase):
             self.assertEqual(again, Synced(unchanged=4))
 
     def test_other_kinds(self) -> None:
-        """Files, folders and links give way to each other, and nothing is written through them."""
+        """Files, folders and links can replace each other, and nothing is written through a
+        link.
+        """
         outside = self.local.with_name("outside").absolute()
         outside.mkdir()
         self.write({"file/a": b"a", "link/b": b"b", "folder": b"f"})
@@ -100,14 +106,14 @@ class Syncs(SyncCase):
         self.write({"folder/f": b"f", "led/l": b"l"})
         for run in (self.up, self.down):
             self.assertEqual((run().failed, self.names_failed()), (2, ["file", "link"]))
-            self.assertNotIn("--delete", str(self.failed[0]))  # which would delete much else
+            self.assertNotIn("--delete", str(self.failed[0]))  # that flag would delete much more
             run(delete=True)
         self.assertAlike()
         self.assertEqual(self.looks_within(self.back), self.looks_within(self.local))
         self.assertEqual(files_below(outside), {})
 
     def test_source_not_read(self) -> None:
-        """Nothing is deleted where the source is empty, or a part of it could not be read."""
+        """Nothing is deleted if the source is empty or partly unreadable."""
         self.write({"a": b"a", "d/b": b"b"})
         self.up(), self.down()
         before = files_below(self.back)
@@ -135,7 +141,7 @@ class Syncs(SyncCase):
         self.assertEqual(files_below(self.back), before)
 
     def test_read_in_part(self) -> None:
-        """Who may read only some folders of the source sees no others, and loses nothing for it."""
+        """A client that may read only part of the source deletes nothing that it cannot see."""
         self.write({"a": b"a", "d/b": b"b"})
         self.up(), self.down()
         operator, ann = self.new_client("root", role=Role.OPERATOR), self.new_client("ann")
@@ -150,7 +156,9 @@ class Syncs(SyncCase):
         self.run_(ann.close()), self.run_(operator.close())
 
     def test_no_name(self) -> None:
-        """A variable that a script has not set names no folder, least of all the current one."""
+        """An empty path, as from an unset shell variable, is rejected and not taken for the current
+        folder.
+        """
         self.write({"a": b"a"})
         self.up()
         for source, target in (("", "grid:/copy"), ("grid:/copy", ""), ("grid:", self.back)):
@@ -159,7 +167,7 @@ class Syncs(SyncCase):
             self.assertEqual(caught.exception.exit_code, 2)
 
     def test_link_not_read(self) -> None:
-        """What is left out, as it could not be read, is not taken for removed."""
+        """A link that cannot be read is skipped, and its copy is not deleted."""
         self.write({"a": b"a", "b": b"b"})
         (self.local / "link").symlink_to("a")
         self.up()
@@ -171,7 +179,9 @@ class Syncs(SyncCase):
         raise OSError(5, "Input/output error")
 
     def test_excludes(self) -> None:
-        """What is excluded is neither sent nor deleted, also in a folder that goes."""
+        """Excluded files are neither sent nor deleted, even inside a folder that is being
+        deleted.
+        """
         self.write({"a": b"a", "b.tmp": b"b", "cache/c": b"c", "gone/d": b"d"})
         exclude = ["*.tmp", "cache/"]
         self.assertEqual(self.up(exclude=exclude).sent, 2)
@@ -188,7 +198,9 @@ class Syncs(SyncCase):
         self.assertEqual(sorted(left), ["a", "cache/e", "gone/f.tmp", "mine.tmp"])
 
     def test_hard_links(self) -> None:
-        """Names of one file are names of one file again, wherever the folder has gone."""
+        """Hard links are restored, even after the folder has been copied and renamed in the
+        grid.
+        """
         self.write({"d/first": content(1000), "alone": b"alone"})
         for name in ("second", "d/third"):
             os.link(self.local / "d/first", self.local / name)
@@ -211,14 +223,16 @@ class Syncs(SyncCase):
         self.assertAlike()
 
     def test_left_out(self) -> None:
-        """What the grid cannot hold is named, and is no failure of its own."""
+        """A special file is skipped and reported, but does not count as a failure."""
         self.write({"a": b"a"})
         os.mkfifo(self.local / "pipe")
         done = self.up()
         self.assertEqual((done.left_out, done.failed, self.names_failed()), (1, 0, ["pipe"]))
 
     def interrupted(self, source: Path | str, target: Path | str, after_bytes: int) -> int:
-        """Begin a sync, and give it up when so much was moved; how much that was."""
+        """Start a sync, cancel it after `after_bytes`, and return the number of bytes
+        transferred.
+        """
         self.forget()
         running = self.begin(sync(self.client, source, target, report=self.report))
         while self.moved < after_bytes:
@@ -229,7 +243,9 @@ class Syncs(SyncCase):
         return self.moved
 
     def test_interrupted(self) -> None:
-        """A large file goes on where it was, either way, and leaves nothing but itself."""
+        """An interrupted transfer of a large file resumes, in either direction, and leaves no
+        partial file.
+        """
         self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         size = 12 * CHUNK + 100
         self.write({"d/large": content(size)})
@@ -244,7 +260,7 @@ class Syncs(SyncCase):
         self.assertEqual((names, self.trashed()), (["large"], []))
 
     def test_two_at_once(self) -> None:
-        """Two of the same do not hinder each other, whatever the one or the other brings."""
+        """Two identical syncs can run concurrently, in either direction."""
         self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         self.write({f"d/{number}": b"%d" % number for number in range(30)})
         self.write({"large": content(9 * CHUNK)})
@@ -264,7 +280,7 @@ class Syncs(SyncCase):
         self.assertEqual((names, len(files_below(self.back))), (["d", "large"], 32))
 
     def test_interrupted_and_changed(self) -> None:
-        """What was left of another state of a file is of no use, and removed."""
+        """A partial file from an older version of the source is removed, not resumed."""
         self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         half = 6 * CHUNK
         self.write({"large": content(2 * half, 1)})
@@ -279,7 +295,7 @@ class Syncs(SyncCase):
         self.assertEqual((names, [*files_below(self.back)]), (["large"], ["large"]))
 
     def test_quota(self) -> None:
-        """A quota with room for one version of a large file takes the next one as well."""
+        """A large file can be replaced under a quota that fits only one version of it."""
         self.patch(resumable, "MAX_CHECKPOINT_SECONDS", 0)
         operator = self.new_client("operator-1", role=Role.OPERATOR)
         self.run_(self.client.mkdir("/copy"))
@@ -292,7 +308,7 @@ class Syncs(SyncCase):
         self.assertEqual(len(self.run_(self.client.list_page("/copy"))[0]), 1)
 
     def test_sparse(self) -> None:
-        """Holes are holes again, also at the end."""
+        """Holes in a sparse file are restored, including a trailing one."""
         with open(self.local / "image", "wb") as file:
             file.write(b"begin")
             file.seek(8 * CHUNK + 5)
@@ -303,7 +319,9 @@ class Syncs(SyncCase):
         self.assertLess((self.back / "image").stat().st_blocks * 512, CHUNK)
 
     def test_left_behind(self) -> None:
-        """What nobody goes on with is removed with --delete; what somebody writes to is not."""
+        """``--delete`` removes abandoned partial files, but not those that are still being
+        written.
+        """
         self.write({"a": b"a"})
         self.up(), self.down()
         (self.back / partial_name("gone", "0123abcd")).write_bytes(b"left")
@@ -318,8 +336,9 @@ class Syncs(SyncCase):
         self.assertEqual(len(self.run_(self.client.list_page("/copy"))[0]), 1)
 
     def test_names_of_one_spelling(self) -> None:
-        """Where case does not count, a file is found as it is spelled there, and not deleted for
-        that; one of two that differ in nothing else is told of."""
+        """On a case-insensitive file system, a file that differs only in case is matched, not
+        deleted, and a name collision is reported.
+        """
         self.patch(local_tree, "try_out", lambda *_: FileSystem(folds_case=True, tick_ns=10**9))
         self.write({"Read.me": b"same", "d/x": b"x"})
         os.utime(self.local / "Read.me", ns=(0, 10**9 + 5))
@@ -333,11 +352,11 @@ class Syncs(SyncCase):
         self.assertEqual((self.down(delete=True).failed, self.names_failed()), (1, ["d"]))
 
     def test_shut_folders(self) -> None:
-        """Into a folder that nobody may write to, its owner's sync does, and shuts it again."""
+        """Sync writes into a read-only folder that the user owns, and then restores its mode."""
         home = tempfile.mkdtemp()
         self.addCleanup(shutil.rmtree, home)
         self.back = Path(home, "back")
-        if os.geteuid() == 0:  # who may write everywhere
+        if os.geteuid() == 0:  # root bypasses permission checks
             os.chown(home, NOBODY, NOBODY)
             os.seteuid(NOBODY)
             self.addCleanup(os.seteuid, 0)
@@ -357,7 +376,7 @@ class Heads(TreeCase):
     health = 3
 
     def test_leader_dies(self) -> None:
-        """A sync goes on when the leading head dies in its midst, and nothing is missing."""
+        """A sync completes with no file missing if the leader dies midway."""
         for number in range(300):
             (self.local / f"f{number}").write_bytes(b"%d" % number)
         (self.local / "large").write_bytes(content(8 * CHUNK))

@@ -1,4 +1,4 @@
-"""Totals of folders."""
+"""Tests for the disk usage of folders."""
 
 from __future__ import annotations
 

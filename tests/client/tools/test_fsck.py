@@ -1,4 +1,4 @@
-"""What fsck finds."""
+"""Tests for the problems that fsck detects."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ class Checks(GridCase):
         return findings
 
     def test_well(self) -> None:
-        """A grid that is well has no findings, and the check says how much it looked at."""
+        """A healthy grid has no findings, and the summary counts the files, chunks and replicas
+        checked.
+        """
         self.assertEqual(self.check(), [])
         self.assertEqual((self.summary.files, self.summary.chunks), (2, 3))
         self.assertEqual(self.check(verify=True), [])
@@ -40,7 +42,9 @@ class Checks(GridCase):
         self.assertEqual(self.summary.replicas, 6)
 
     def test_corrupt(self) -> None:
-        """Damage that nobody has read yet is found by reading, and healed after."""
+        """Verification finds corruption that no read has hit yet, and the replica is then
+        repaired.
+        """
         holder = self.holders("/f", 1)[0]
         self.flip("/f", holder, index=1)
         self.assertEqual(self.check(), [])
@@ -56,8 +60,7 @@ class Checks(GridCase):
         self.assertEqual(self.check(verify=True), [])
 
     def test_many(self) -> None:
-        """Small files are verified many at a time, and what is wrong with one is not its
-        neighbours' trouble."""
+        """Small files are verified in batches, and only the corrupt one is reported."""
         names = [f"/d/{number:03}" for number in range(INSPECT_BATCH_CHUNKS + 20)]
         for name in names:
             self.put(name, name.encode())
@@ -67,7 +70,7 @@ class Checks(GridCase):
         self.assertEqual(self.summary.replicas, 3 * (len(names) + 1))
 
     def test_too_many(self) -> None:
-        """A question about more chunks than fit in an answer is refused."""
+        """A request to inspect more than MAX_INSPECTED chunks is rejected."""
         request = chunk_pb2.InspectChunks(chunk_ids=[bytes(16)] * (MAX_INSPECTED + 1))
         address = Address.parse(self.manifest("/d/g").chunks[0].replicas[0].address)
         asking = self.client.access.pool.ask(
@@ -77,11 +80,13 @@ class Checks(GridCase):
             self.run_(asking)
 
     def test_under_replicated(self) -> None:
-        """What lost a server is under-replicated until it is repaired, wherever one looks."""
+        """A chunk that has lost replicas is reported as under-replicated, with or without
+        verification.
+        """
         path = "/d/g"
         holders = self.holders(path)
         others = [one.name for one in self.grid.chunk_servers if one.name not in holders]
-        for name in (*holders[:2], others[0]):  # two are left: it stays so
+        for name in (*holders[:2], others[0]):  # too few are left for repair
             self.grid.machine(name).kill()
         self.grid.advance(8)
         for verify in (False, True):
@@ -89,7 +94,9 @@ class Checks(GridCase):
             self.assertEqual(found, {path: ChunkProblem.UNDER_REPLICATED})
 
     def test_missing(self) -> None:
-        """What no server has any more is missing; below other folders nothing is said of it."""
+        """A chunk with no replica left is reported as missing, but only in checks that cover its
+        path.
+        """
         self.put("/alone", content(10), replication=1)
         self.grid.machine(self.holders("/alone")[0]).kill()
         self.grid.advance(8)
@@ -100,7 +107,9 @@ class Checks(GridCase):
         self.assertEqual(self.check("/d"), [])
 
     def test_out_of_reach(self) -> None:
-        """What cannot be reached now is unknown, not missing (R18)."""
+        """A chunk whose server is temporarily unreachable is reported as unknown, not missing
+        (R18).
+        """
         self.put("/alone", content(10), replication=1)
         self.grid.network.isolate(self.holders("/alone")[0])
         found = self.check("/alone", verify=True)
@@ -118,14 +127,14 @@ class Written(GridCase):
     settings = {"trash_seconds": 0}
 
     def test_appended(self) -> None:
-        """A file that is written on all the time is verified like any other."""
+        """A file that is appended to during the check is still verified."""
         self.put("/log", content(2 * CHUNK))
         located, left = check.stored_manifest, [b"more", b"and more"]
 
         async def locate(client: GridClient, stat: Stat) -> Manifest:
             if left:
                 await self.client.append(stat.path, left.pop())
-                await self.client.access.runtime.sleep(2)  # what was there before is gone for good
+                await self.client.access.runtime.sleep(2)  # the old version is collected
             return await located(client, stat)
 
         self.patch(check, "stored_manifest", locate)

@@ -1,4 +1,4 @@
-"""Appending to files: what is kept, what is written anew, and what comes back."""
+"""Tests for appends: which bytes are kept or rewritten, and what is read back."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ MIB = 1024 * 1024
 
 class Policy(SynchronousTestCase):
     def grow(self, lengths: list[int], begun: int = 0) -> tuple[list[int], int]:
-        """Append so many bytes one after the other to one chunk; its parts, and bytes written."""
+        """Simulate appends to one chunk; return the extents' offsets and the total bytes
+        written.
+        """
         starts, length, written = [0], begun, 0
         for added in lengths:
             kept = bytes_to_keep(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
@@ -30,19 +32,19 @@ class Policy(SynchronousTestCase):
         return starts, written
 
     def test_few_bytes(self) -> None:
-        """A long chunk stays where it is, up to its last block."""
+        """A large chunk is kept up to its last whole block, and a small one is rewritten."""
         self.assertEqual(bytes_to_keep([0], 60 * MIB + 5, DEFAULT_CHUNK_BYTES), 60 * MIB)
         self.assertEqual(bytes_to_keep([0], MIN_KEPT_BYTES - 1, DEFAULT_CHUNK_BYTES), 0)
 
     def test_many_appends(self) -> None:
-        """Ten thousand appends leave few parts, and write little more than they have to."""
+        """Ten thousand appends leave few extents and have bounded write amplification."""
         starts, written = self.grow([5000] * 10_000)
         self.assertLess(len(starts), 20)
         self.assertLess(written, 10_000 * BLOCK_BYTES + 12 * 50_000_000)
 
     @given(st.lists(st.integers(1, 3 * MIB), max_size=40), st.integers(0, 20 * MIB))
     def test_bounds(self, lengths: list[int], begun: int) -> None:
-        """Whatever is appended: whole blocks are kept, and no append writes much anew."""
+        """For any appends, only whole blocks are kept and the amount rewritten is bounded."""
         starts, length = [0], begun
         for added in lengths:
             kept = bytes_to_keep(starts, length, DEFAULT_CHUNK_BYTES) if length else 0
@@ -57,7 +59,7 @@ class AnySequence(GridCase):
     settings = {"chunk_bytes": 8 * BLOCK_BYTES}
 
     def test_as_bytes(self) -> None:
-        """Whatever is appended and read, in whatever order: the file is as a bytes object."""
+        """Under any sequence of appends and reads, the file matches a bytes object."""
         self.grid.advance(1)
         lengths = st.integers(0, 5 * BLOCK_BYTES) | st.integers(0, 9).map(lambda n: n * BLOCK_BYTES)
         numbers = itertools.count()
@@ -85,16 +87,16 @@ class Appends(GridCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(1)  # the log takes what is new then
+        self.grid.advance(1)  # until the heads agree on their features
 
     def check(self, data: bytes, path: str = "/log") -> None:
-        """The file has just these bytes, and the digest of a local file that has them."""
+        """Assert that the file has these contents and the digest of an identical local file."""
         self.assertEqual(self.read(path), data)
         _, digest = file_digest(io.BytesIO(data), 16 * BLOCK_BYTES)
         self.assertEqual(self.run_(self.client.stat(path)).digest, digest.hex())
 
     def test_little_is_written(self) -> None:
-        """Five bytes more cost a block or two, and the rest stays where it is."""
+        """Appending five bytes rewrites only the last block."""
         data = content(15 * BLOCK_BYTES + 100)
         self.put("/log", data)
         before = self.run_(self.client.open_read("/log"))
@@ -108,7 +110,7 @@ class Appends(GridCase):
         self.assertEqual(placed.parts[1].chunk.length, 105)
 
     def test_sizes(self) -> None:
-        """Appends of all lengths go on where the file ends, in the middle of anything."""
+        """Appends of any length are correct across block and chunk boundaries."""
         data = b""
         for seed, blocks in enumerate((3.5, 1, 0.5, 10.2, 0, 0.8, 20, 0.01, 4, 12.9, 33)):
             more = content(int(blocks * BLOCK_BYTES), seed)
@@ -117,7 +119,9 @@ class Appends(GridCase):
             self.check(data)
 
     def test_made_whole(self) -> None:
-        """Once an append has gone beyond a chunk, its parts become one chunk, unseen."""
+        """Once appends have filled a chunk, its extents are merged without disturbing open
+        readers.
+        """
         data = content(15 * BLOCK_BYTES + 100)
         self.put("/log", data)
         reader = self.run_(self.client.open_read("/log"))
@@ -136,13 +140,13 @@ class Appends(GridCase):
         self.assertEqual(self.run_(reader.pread(0, len(data))), data)
 
     def test_old_client(self) -> None:
-        """A client that knows nothing of parts waits a moment, and finds whole chunks."""
+        """A client that does not support extents gets merged chunks."""
         data = content(15 * BLOCK_BYTES + 100)
         self.put("/log", data)
         self.run_(self.client.append("/log", b"12345"))
-        (chunk,) = self.manifest("/log").chunks  # asked as the first release asks
+        (chunk,) = self.manifest("/log").chunks  # the request of the first release
         self.assertEqual((chunk.chunk.length, len(chunk.replicas)), (len(data) + 5, 3))
-        self.run_(self.client.append("/log", b"678"))  # from now on it is written whole
+        self.run_(self.client.append("/log", b"678"))  # now rewrites the whole chunk
         (chunk,) = self.manifest("/log").chunks
         self.assertEqual((chunk.chunk.length, len(chunk.parts)), (len(data) + 8, 0))
         self.check(data + b"12345678")

@@ -1,4 +1,6 @@
-"""Deliveries: when a parcel has been stored well enough, and who is not waited for."""
+"""Tests for delivering a batch of small chunks: when it is complete, and when a slow server is
+skipped.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ class Deliveries(SynchronousTestCase):
         self.delivery = BatchDelivery(self.clock, self.answers, 2)
 
     def test_all(self) -> None:
-        """It is over once all have answered; what each answered is there."""
+        """A delivery ends when all servers have responded, and records each outcome."""
         failed = {chunk_id(1): DiskFailed("it broke")}
         self.answers["b"].callback({})
         self.answers["a"].callback(failed)
@@ -37,7 +39,9 @@ class Deliveries(SynchronousTestCase):
         self.assertEqual((self.delivery.left, self.clock.getDelayedCalls()), ({}, []))
 
     def test_late(self) -> None:
-        """Once enough have stored it, the last one is waited for a while, and no longer."""
+        """Once enough servers have stored the batch, the last one gets only a short grace
+        period.
+        """
         self.answers["a"].callback({})
         self.answers["b"].callback({})
         self.clock.advance(MIN_LATE_SECONDS * 0.9)
@@ -48,7 +52,7 @@ class Deliveries(SynchronousTestCase):
         self.assertEqual([*self.delivery.left], ["c"])
 
     def test_all_slow(self) -> None:
-        """Where the others took long, the last one may take longer."""
+        """The grace period grows with the time that the other servers took."""
         self.clock.advance(2)
         self.answers["a"].callback({})
         self.answers["b"].callback({})
@@ -59,13 +63,13 @@ class Deliveries(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_not_enough(self) -> None:
-        """By one alone nobody is late while two others may be as fast as each other."""
+        """No grace period starts while only one of three servers has responded."""
         self.answers["a"].callback({})
         self.clock.advance(100)
         self.assertNoResult(self.delivery.over)
 
     def test_late_and_failed(self) -> None:
-        """Where one has failed, the last one is measured by the other, not by the failure."""
+        """The grace period is based on the successful response, not on the failed one."""
         self.clock.advance(0.5)
         self.answers["a"].callback({})
         self.clock.advance(3)
@@ -77,22 +81,22 @@ class Deliveries(SynchronousTestCase):
         self.assertIsInstance(self.delivery.outcomes["c"], Unavailable)
 
     def test_none_stored(self) -> None:
-        """Those that fail at once say nothing of how long storing takes."""
+        """Immediate failures do not start a grace period."""
         for name in ("a", "b"):
             self.answers[name].errback(Failure(Unavailable("gone")))
         self.clock.advance(100)
         self.assertNoResult(self.delivery.over)
 
     def test_answers_late(self) -> None:
-        """What a late one answers is for whoever waits for it."""
+        """A late server's response remains available in ``left``."""
         self.answers["a"].callback({})
         self.answers["b"].callback({})
         self.clock.advance(MIN_LATE_SECONDS)
         self.answers["c"].errback(Failure(Unavailable("gone")))
         self.failureResultOf(self.delivery.left["c"], Unavailable)
 
-    def test_given_up(self) -> None:
-        """Cancelling it, or a bug, ends what is under way."""
+    def test_cancelled_or_crashed(self) -> None:
+        """Cancellation or an unexpected exception cancels the in-flight requests."""
         self.answers["a"].callback({})
         self.delivery.over.cancel()
         self.failureResultOf(self.delivery.over, CancelledError)
@@ -109,11 +113,15 @@ class Stalls(GridCase):
     chunk_servers = 5
 
     def test_stalled_server(self) -> None:
-        """Small files wait for a server that says nothing for a second, once; then all heals."""
+        """An unresponsive server delays small writes once, by about a second, and the files are
+        later re-replicated.
+        """
         self.stall(3)
 
     def test_every_replica_needed(self) -> None:
-        """Where no server can be done without, another one is tried after that second."""
+        """If every replica is required, another server replaces the unresponsive one after that
+        delay.
+        """
         self.stall(2)
 
     def stall(self, replication: int) -> None:
@@ -127,7 +135,7 @@ class Stalls(GridCase):
         self.assertLess(max(waited), 1.5 * MIN_LATE_SECONDS)
         self.assertLess(sum(waited), 3 * MIN_LATE_SECONDS)
         self.grid.network.rejoin("chunk-2")
-        self.grid.advance(3)  # a chunk that was just published is not short of replicas yet
+        self.grid.advance(3)  # a new chunk does not count as under-replicated yet
         self.until_healthy()
         for number in range(30):
             self.assertEqual(self.read(f"/f{number}"), content(1000, number))

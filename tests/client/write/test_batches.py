@@ -1,4 +1,4 @@
-"""Small chunks that travel together, and what breaks on their way."""
+"""Tests for batched writes of small chunks, with and without failures."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Crowd(GridCase):
     chunk_servers = 3
 
     def test_hundreds(self) -> None:
-        """However many a client stores and reads at the same moment, all come through."""
+        """Hundreds of concurrent writes and reads from one client all succeed."""
         paths = [f"/f{number}" for number in range(300)]
         self.run_(gather(self.client.write_bytes(path, path.encode()) for path in paths))
         data = content(3 * CHUNK)
@@ -44,7 +44,7 @@ class Together(GridCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.put("/first", b"1")  # so that session and connections are there
+        self.put("/first", b"1")  # opens the session and the connections
         self.operator = self.new_client("ann", role=Role.OPERATOR)
 
     def tearDown(self) -> None:
@@ -58,7 +58,7 @@ class Together(GridCase):
         ]
 
     def watch_syncs(self) -> Counter[str]:
-        """How many groups each server writes from now on."""
+        """Return a live count of the group commits on each server."""
         syncs: Counter[str] = Counter()
         for machine in self.grid.chunk_servers:
             assert isinstance(machine.node, ChunkServer)
@@ -74,7 +74,7 @@ class Together(GridCase):
         return syncs
 
     def test_one_sync_for_many(self) -> None:
-        """Files written at the same time cost each server one sync, not one each."""
+        """Concurrently written files share one disk sync per server."""
         syncs = self.watch_syncs()
         for written in self.begin_many(40):
             self.grid.wait(written)
@@ -84,7 +84,7 @@ class Together(GridCase):
             self.assertEqual(len(self.holders(f"/f{number}")), 3)
 
     def test_slow_uplink(self) -> None:
-        """What travels together may take as long as it needs, as long as it moves."""
+        """A batch does not time out while it makes progress."""
         for machine in self.grid.chunk_servers:
             self.grid.network.weather("client-1", machine.name).bytes_per_second = 20e3
         for written in self.begin_many(8, 100_000):
@@ -92,7 +92,7 @@ class Together(GridCase):
         self.assertEqual(self.read("/f7"), content(100_000, 7))
 
     def test_folders(self) -> None:
-        """Files of many folders travel together, and each as the policy of its folder says."""
+        """Files in different folders are batched, and each follows its own folder's policy."""
         folders = [f"/d{number}" for number in range(12)]
         for folder in folders:
             self.run_(self.client.mkdir(folder))
@@ -112,7 +112,7 @@ class Together(GridCase):
                 self.assertEqual(len(self.holders(f"{folder}/f{number}")), wanted)
 
     def test_changed_policy(self) -> None:
-        """What a folder's policy said is old news after a second."""
+        """A policy change takes effect when the cached placement expires."""
         self.put("/f1", b"x")
         self.run_(self.operator.set_policy("/", replication=2))
         self.grid.advance(batches.PLACEMENT_SECONDS + 0.1)
@@ -120,7 +120,7 @@ class Together(GridCase):
         self.assertEqual(len(self.holders("/f2")), 2)
 
     def test_bounded(self) -> None:
-        """A parcel has a bounded length; what does not fit goes in the next."""
+        """A batch is limited in bytes and chunks, and the overflow goes into the next batch."""
         self.patch(write_batch, "MAX_BYTES", 2500)
         self.patch(write_batch, "MAX_METADATA_BYTES", 300)
         self.patch(write_batch, "MAX_CHUNKS", 4)
@@ -135,9 +135,9 @@ class Together(GridCase):
                 self.run_(self.client.remove(f"/f{number}"))
 
     def test_session_ended(self) -> None:
-        """Where the session has run out, each file that travelled with others is named itself."""
+        """If the session has expired, each file of a batch gets an error with its own path."""
         session = self.client.access.session
-        self.put("/second", b"2")  # so that placements are known
+        self.put("/second", b"2")  # caches a placement
         self.run_(session.change(CloseSession(), Done))
         for lane in self.client.context.write_batcher._lanes.values():
             lane._placements.clear()  # as after a failure
@@ -147,7 +147,7 @@ class Together(GridCase):
         self.assertEqual([error.subject for error in failed], ["/f0", "/f1", "/f2"])
 
     def test_closed(self) -> None:
-        """What is on its way when the client closes fails, and says so."""
+        """Closing the client ends its in-flight writes, with Unavailable for those that fail."""
         client = self.new_client("client-2")
         self.run_(client.write_bytes("/x", b"x"))
         writing = [self.begin(client.write_bytes(f"/y{number}", b"y")) for number in range(5)]
@@ -158,7 +158,7 @@ class Together(GridCase):
         self.assertTrue(all(one.called for one in writing))
 
     def test_cancelled(self) -> None:
-        """A write that is cancelled leaves no file, and takes none with it."""
+        """A cancelled write leaves no file and does not affect the rest of its batch."""
         first, *others = self.begin_many(5)
         first.addErrback(lambda _: None)
         first.cancel()
@@ -170,7 +170,7 @@ class Together(GridCase):
 
 class Failing(GridCase):
     def test_server_dies(self) -> None:
-        """Whoever dies with small chunks on their way is gone on without; then all heals."""
+        """Writes succeed if a server dies during a batch, and the grid then heals."""
         self.put("/first", b"1")
         writing = [
             self.begin(self.client.write_bytes(f"/f{number}", content(100, number)))
@@ -185,7 +185,7 @@ class Failing(GridCase):
         self.until_healthy(30)
 
     def test_failed_sync(self) -> None:
-        """Where too few servers can sync, the chunk is tried again, under a new id (R15, R16)."""
+        """If too few servers can sync a chunk, it is retried with a new ID (R15, R16)."""
         for machine in self.grid.chunk_servers[:2]:
             machine.disk.fail_next("datasync", errno.EIO, times=3)
         for number in range(10):
@@ -198,7 +198,7 @@ class Failing(GridCase):
             self.assertEqual(len(self.holders(f"/f{number}")), 3)
 
     def test_no_space(self) -> None:
-        """A server without room is gone on without."""
+        """Writes succeed if one server is full."""
         machine = self.grid.machine("chunk-1")
         machine.disk.capacity_bytes = 1000
         for number in range(10):
@@ -206,7 +206,7 @@ class Failing(GridCase):
             self.assertEqual(self.read(f"/f{number}"), content(1000, number))
 
     def test_no_space_anywhere(self) -> None:
-        """Where no server has room, it says for how much, and of which file."""
+        """If every server is full, the error gives the file's path and size."""
         for machine in self.grid.chunk_servers:
             machine.disk.capacity_bytes = 1000
         self.grid.advance(2)
@@ -219,7 +219,7 @@ class Failing(GridCase):
 
 
 class OneServer(GridCase):
-    """What a server makes of a parcel, right or wrong."""
+    """A chunk server's handling of valid and invalid batches."""
 
     chunk_servers = 3
 
@@ -246,7 +246,9 @@ class OneServer(GridCase):
         return Chunk(id=ChunkId(number.to_bytes(16, "big")), length=len(data), digest=digest)
 
     def test_one_of_them_damaged(self) -> None:
-        """A chunk that was damaged on its way is refused; the others are stored."""
+        """A chunk that was corrupted in transit is rejected, and the rest of the batch is
+        stored.
+        """
         good, bad = self.chunk(1, b"abc"), self.chunk(2, b"abc")
         stored = self.store([good, bad], b"abcabd")
         (failure,) = stored.failures
@@ -256,7 +258,7 @@ class OneServer(GridCase):
         self.assertIsInstance(from_fault(again.failures[0].fault), InvalidRequest)
 
     def test_other_lengths(self) -> None:
-        """Bytes that are too few, too many, or too much at once are refused."""
+        """A batch is rejected if its data has the wrong length or it exceeds the limits."""
         for data in (b"ab", b"abcd", b""):
             with self.assertRaises(InvalidRequest):
                 self.store([self.chunk(3, b"abc")], data)

@@ -1,4 +1,4 @@
-"""Uploads: nothing half, nothing twice, nothing from a source that changed."""
+"""Tests that uploads are atomic, never reuse chunk IDs, and reject a source that has changed."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Sources(GridCase):
         return path
 
     def test_local_files(self) -> None:
-        """Local files of every size come back, and are told of as they go."""
+        """Local files of various sizes read back intact, and progress reports cover every byte."""
         for size in (0, 100, CHUNK, 4 * CHUNK + 1):
             moved: list[int] = []
             data = content(size, seed=size)
@@ -53,7 +53,7 @@ class Sources(GridCase):
             self.read("/f")
 
     def test_cancelled_early(self) -> None:
-        """A local file that is opened when nobody waits for it any more is closed again."""
+        """A local file is closed if its upload is cancelled while the file is being opened."""
         local = self.local(content(2 * MAX_SMALL_FILE_BYTES))
         putting = self.begin(self.client.put(local, "/f"))
         putting.cancel()
@@ -63,7 +63,7 @@ class Sources(GridCase):
         self.assertNotIn(str(local.resolve()), opened)
 
     def test_stream_that_fails(self) -> None:
-        """Where a stream cannot be read to its end, nothing is published."""
+        """Nothing is published if the source stream fails before its end."""
 
         class Failing(io.RawIOBase):
             def __init__(self) -> None:
@@ -81,16 +81,16 @@ class Sources(GridCase):
             self.read("/f")
 
     def test_text_is_refused(self) -> None:
-        """A text file object is a mistake of the program, and named as one."""
+        """A text-mode file object raises TypeError."""
         with self.assertRaises(TypeError):
             self.run_(self.client.put(io.StringIO("text"), "/f"))  # type: ignore[arg-type]
 
     def test_bytes_of_other_shapes(self) -> None:
-        """Whatever has a buffer can be written."""
+        """Any object that supports the buffer protocol can be written."""
         self.run_(self.client.write_bytes("/a", bytearray(b"abc")))
         self.run_(self.client.write_bytes("/b", memoryview(b"abcdef")[::1].cast("H")))
         self.assertEqual((self.read("/a"), self.read("/b")), (b"abc", b"abcdef"))
-        rows = memoryview((c_int * 3 * 0)())  # as an array of numpy that has no rows yet
+        rows = memoryview((c_int * 3 * 0)())  # like a NumPy array with no rows
         self.run_(self.client.write_bytes("/c", rows))
         self.run_(self.client.append("/c", rows))
         self.assertEqual(self.read("/c"), b"")
@@ -98,7 +98,7 @@ class Sources(GridCase):
 
 class Refusals(GridCase):
     def test_early(self) -> None:
-        """What would be refused at the end is refused before a large file's bytes are sent."""
+        """A large upload to an invalid target is rejected before any data is sent."""
         self.put("/f", b"old")
         self.run_(self.client.mkdir("/d"))
         large = bytes(MAX_UNCHECKED_BYTES + 1)
@@ -112,13 +112,15 @@ class Refusals(GridCase):
         self.assertEqual(len(self.all_stored()), 1)
 
     def test_replication(self) -> None:
-        """Less than one replica is no file, and more than 16 are refused before bytes are sent."""
+        """A replication factor below 1 or above 16 is rejected."""
         for replication in (0, -1, 17):
             with self.assertRaises(InvalidRequest):
                 self.put("/f", b"x", replication=replication)
 
     def test_appended_by_somebody_else(self) -> None:
-        """An append to a version that is not the last any more is refused; nothing is lost."""
+        """An append to an outdated version raises VersionConflict, and the concurrent append is
+        kept.
+        """
         self.put("/f", b"one")
         writer = self.run_(self.client.open_append("/f"))
         self.run_(writer.write(b" and three"))
@@ -131,7 +133,7 @@ class Refusals(GridCase):
 
 class Manifests(GridCase):
     def test_staged(self) -> None:
-        """A manifest of several pages is published as one; so is what is appended to it."""
+        """A manifest of several pages is published correctly, for both a put and an append."""
         self.patch(upload, "MANIFEST_PAGE", 3)
         data = content(10 * CHUNK + 5)
         self.put("/f", data)
@@ -140,7 +142,7 @@ class Manifests(GridCase):
         self.assertEqual(self.read("/f"), data + data)
 
     def test_new_id_for_every_try(self) -> None:
-        """Chunks of tries that failed are no part of the file, and no id is used twice (R15)."""
+        """Chunks from failed attempts are not part of the file, and no ID is reused (R15)."""
         self.grid.machine("chunk-1").disk.fail_next("datasync", 5, times=100)
         self.grid.machine("chunk-2").disk.fail_next("datasync", 5, times=100)
         self.grid.machine("chunk-3").disk.fail_next("datasync", 5, times=100)
@@ -151,7 +153,7 @@ class Manifests(GridCase):
         self.assertEqual(len(set(ids)), 5)
 
     def test_min_replicas(self) -> None:
-        """A chunk counts as stored only where min_replicas servers have it (R16)."""
+        """A chunk counts as stored only once min_replicas servers have it (R16)."""
         failing: list[Machine] = self.grid.chunk_servers[:3]
         for machine in failing:
             machine.disk.fail_next("datasync", 5, times=100)
@@ -186,7 +188,9 @@ class PutMany(GridCase):
         )
 
     def test_bad_arguments(self):
-        """A repeated path or an impossible replication is rejected before anything is written."""
+        """A repeated path or an invalid replication factor is rejected before anything is
+        written.
+        """
         with self.assertRaises(InvalidRequest):
             self.run_(self.client.put_many([(b"1", "/f"), (b"2", "/f")], overwrite=True))
         with self.assertRaises(InvalidRequest):
