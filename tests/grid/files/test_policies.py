@@ -1,4 +1,4 @@
-"""Policies and quotas of folders, over a whole grid."""
+"""Test folder policies and quotas on a simulated grid."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Policies(GridCase):
         self.fail(f"{path} has {len(self.holders(path))} replicas, {count} are wanted")
 
     def test_replication(self) -> None:
-        """New files get what their folder says from the start; existing ones get more replicas."""
+        """A folder's replication applies to new files at once, and existing files catch up."""
         self.put("/logs/old", content(CHUNK))
         self.run_(self.operator.set_policy("/logs", replication=4))
         self.put("/logs/new", content(CHUNK, 2))
@@ -38,14 +38,16 @@ class Policies(GridCase):
         self.until_healthy()
 
     def test_one_replica(self) -> None:
-        """A folder may say one replica: then one is enough to write."""
+        """In a folder with a replication factor of 1, a write needs only one replica."""
         self.run_(self.operator.set_policy("/logs", replication=1))
         self.put("/logs/f", content(CHUNK))
         self.assertEqual(len(self.holders("/logs/f")), 1)
         self.assertEqual(self.read("/logs/f"), content(CHUNK))
 
     def test_appended_as_the_file_wants(self) -> None:
-        """What is added to a file that wants more replicas than its folder gets them at once."""
+        """Appended data gets the file's replication factor at once, even if its folder's is
+        lower.
+        """
         self.run_(self.operator.set_policy("/logs", replication=1))
         for path, data in (("/logs/small", b"x"), ("/logs/large", content(CHUNK))):
             self.put(path, data, replication=3)
@@ -53,7 +55,7 @@ class Policies(GridCase):
             self.assertEqual((len(self.holders(path)), self.read(path)), (3, 2 * data))
 
     def test_appended_before_it_followed(self) -> None:
-        """What a new version has of the one before gets as many replicas as the new one wants."""
+        """Chunks inherited from the previous version get the new version's replication factor."""
         self.grid.advance(2)
         self.put("/logs/f", content(CHUNK))
         self.run_(self.operator.set_policy("/logs", replication=5))
@@ -61,7 +63,9 @@ class Policies(GridCase):
         self.wait_for_replicas("/logs/f", 5)
 
     def test_survives_failover_and_is_listed(self) -> None:
-        """Policies are logged; everybody may see them, and only operators set them."""
+        """Policies survive a head restart; any client can list them, but only operators set
+        them.
+        """
         with self.assertRaises(NotPermitted):
             self.run_(self.client.set_policy("/logs", replication=2))
         self.run_(self.operator.set_policy("/logs", replication=2, trash_seconds=60))
@@ -72,7 +76,7 @@ class Policies(GridCase):
         self.assertIsNone(one.quota_bytes)
 
     def test_spread_over_hosts(self) -> None:
-        """With the spread "host" racks do not count: two replicas may share one, and soon do."""
+        """With the spread "host", replicas are on different servers but may share a rack."""
         self.run_(self.operator.set_policy("/logs", replication=2, spread=values_pb2.SPREAD_HOST))
         racks = {one.name: one.rack for one in self.status().chunk_servers}
         shared = 0
@@ -84,7 +88,9 @@ class Policies(GridCase):
         self.assertGreater(shared, 0)
 
     def test_quota(self) -> None:
-        """What would pass a quota is refused, by name; after a removal there is room again."""
+        """A write that exceeds a quota fails and names the folder; removing a file frees the
+        quota.
+        """
         self.run_(self.operator.set_policy("/logs", quota_bytes=3 * CHUNK, quota_files=2))
         self.put("/logs/f", content(2 * CHUNK))
         with self.assertRaises(NoSpace) as refused:

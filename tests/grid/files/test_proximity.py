@@ -1,4 +1,4 @@
-"""Clients read from near servers: by their rack, or by what they measured."""
+"""Test that clients read from nearby servers, chosen by rack or by measured latency."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from filegrid.model import Role
 from tests.grid.case import CHUNK, GridCase, content
 
 FAR_SECONDS = 0.01
-"""One way; so it is 20 ms there and back."""
+"""The one-way latency between racks; a round trip takes 20 ms."""
 
 
 class Near(GridCase):
-    """The client is in rack r1, with chunk-1 and chunk-4; all others are far."""
+    """A client in rack r1 with chunk-1 and chunk-4; all other chunk servers are distant."""
 
     chunk_servers = 6
     files = 12
@@ -32,7 +32,7 @@ class Near(GridCase):
         return GridClient(runtime, identity, [*self.grid.head_addresses], rack=rack)
 
     def far_reads(self, client: GridClient) -> int:
-        """How many of the files took as long as the way to another rack."""
+        """Read from every file, and return how many reads took a round trip to another rack."""
         far = 0
         for number in range(self.files):
             begun = self.grid.clock.seconds()
@@ -42,20 +42,20 @@ class Near(GridCase):
         return far
 
     def test_by_rack(self) -> None:
-        """Who was told his rack never goes further than he must."""
+        """A client that knows its rack always reads from a replica in that rack."""
         client = self.client_in("client-2", "dc1/r1")
         self.assertEqual(self.far_reads(client), 0)
         self.run_(client.close())
 
     def test_by_measure(self) -> None:
-        """Who was not has found out after a read or so from each server."""
+        """A client without a rack finds the nearby servers by measuring its first reads."""
         client = self.client_in("client-3", "")
         self.far_reads(client)
         self.assertEqual(self.far_reads(client), 0)
         self.run_(client.close())
 
     def test_near_one_is_away(self) -> None:
-        """Where the near server is gone a far one does, and a near one again when it is back."""
+        """Reads use distant servers while the nearby ones are down, and switch back afterwards."""
         client = self.client_in("client-2", "dc1/r1")
         for name in ("chunk-1", "chunk-4"):
             self.grid.machine(name).kill()

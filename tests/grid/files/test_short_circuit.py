@@ -1,4 +1,4 @@
-"""Readers and peers on a chunk server's own machine, which read its files themselves."""
+"""Test short-circuit reads, in which local clients and peers read chunk files directly."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ from tests.grid.case import CHUNK, GridCase, content
 
 
 class Desk:
-    """A lending between all machines of the simulation."""
+    """A fake that passes file descriptors between any machines of the simulation."""
 
     def __init__(self) -> None:
         self.lent: dict[bytes, File] = {}
         self.borrowed = 0
-        self.broken = 0  # so many of those that are borrowed next cannot be read
-        self.cut = False  # all have lost what they had
+        self.broken = 0  # this many of the next passed files cannot be read
+        self.cut = False  # if true, all passed files read as empty
 
     def lend(self, file: File) -> tuple[str, bytes]:
         token = len(self.lent).to_bytes(16, "big")
@@ -44,7 +44,7 @@ class Desk:
 
 
 class MemoryLess:
-    """A borrowed file, of which nothing is in memory."""
+    """A passed file that has no data in the page cache."""
 
     def __init__(self, file: File, desk: Desk) -> None:
         self.pread: Callable[[int, int], bytes] = lambda length, offset: (
@@ -71,7 +71,7 @@ class ShortCircuitCase(GridCase):
 
 class ShortCircuit(ShortCircuitCase):
     def test_reads_files(self) -> None:
-        """All bytes come from the files; each is fetched once, and again much later."""
+        """Reads bypass the network, and each file descriptor is cached until it expires."""
         data = content(3 * CHUNK)
         self.put("/f", data)
         never = mock.Mock(side_effect=AssertionError("read over the network"))
@@ -84,7 +84,9 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.desk.borrowed, 6)
 
     def test_moved(self) -> None:
-        """A chunk that has moved within its server since its file was lent comes from there."""
+        """If a chunk moved within its server after its file was passed, the read uses the
+        network.
+        """
         data = content(CHUNK)
         self.put("/f", data, replication=1)
         self.assertEqual(self.read("/f"), data)
@@ -96,13 +98,13 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.desk.borrowed, 1)
 
     def test_moved_while_copied(self) -> None:
-        """Likewise where it is copied."""
+        """Re-replication succeeds if a chunk moves within its server after its file was passed."""
         self.desk.cut = True
         self.lose_a_server()
         self.assertGreater(self.desk.borrowed, 0)
 
     def test_whose_file_it_was(self) -> None:
-        """What a file that is open already fails at is told of the server that lent it."""
+        """A read error on a cached descriptor is attributed to the server that passed it."""
         self.put("/f", content(CHUNK))
         self.read("/f")
         (local_chunk, _), *_ = self.client.access.short_circuit._short_circuit.values()
@@ -117,7 +119,9 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(reported, [lender])
 
     def test_rot_in_a_file_that_is_open(self) -> None:
-        """Only the server whose file it is counts as bad, and not the one that was chosen."""
+        """Corruption in a cached file is blamed on its own server, not on the one chosen for the
+        read.
+        """
         data = content(CHUNK)
         for number in range(8):
             path = f"/f{number}"
@@ -130,7 +134,9 @@ class ShortCircuit(ShortCircuitCase):
             self.assertEqual(self.read(path), data)
 
     def test_bad_replicas(self) -> None:
-        """A bad replica is found by the reader, another read instead, and it is healed (R21)."""
+        """The reader detects a corrupt replica and reads another, and the replica is repaired
+        (R21).
+        """
         data = content(CHUNK)
         self.put("/f", data)
         servers = [replica.server for replica in self.manifest("/f").chunks[0].replicas]
@@ -141,7 +147,7 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.status().chunks.corrupt, 0)
 
     def lose_a_server(self) -> None:
-        """Of those that have a replica; return once there is another."""
+        """Write a file, kill a server that holds a replica, and wait for the repair."""
         data = content(CHUNK)
         self.put("/f", data)
         self.grid.machine(self.holders("/f")[0]).kill()
@@ -150,25 +156,25 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_heals(self) -> None:
-        """Servers of one machine copy from each other's files."""
+        """Servers on the same machine re-replicate by reading each other's files directly."""
         never = mock.Mock(side_effect=AssertionError("copied over the network"))
         with mock.patch.object(Replicator, "_copy_remote", never):
             self.lose_a_server()
 
     def test_file_is_broken(self) -> None:
-        """A source whose file cannot be read is left for the next one."""
+        """Re-replication tries the next source if a source's file cannot be read."""
         self.desk.broken = 1
         self.lose_a_server()
         self.assertEqual(self.desk.broken, 0)
 
     def test_nothing_is_lent(self) -> None:
-        """Where the file cannot be had, its bytes come over the network."""
+        """Re-replication falls back to the network if a file descriptor cannot be passed."""
         with mock.patch.object(Desk, "borrow", side_effect=OSError("no such desk")):
             self.lose_a_server()
 
 
 class WithGrants(ShortCircuitCase):
-    """Chunks of up to 192 KiB share files here."""
+    """A grid with grants, in which chunks of up to 192 KiB share files."""
 
     settings = {"chunk_bytes": CHUNK}
 
@@ -181,7 +187,9 @@ class WithGrants(ShortCircuitCase):
         self.grid.advance(3)
 
     def test_shared_files(self) -> None:
-        """A file in which there are chunks of others is lent to no client, and asked for once."""
+        """A file that holds other chunks too is not passed to a client, which asks for it only
+        once.
+        """
         files = {"/large": content(2 * CHUNK), "/shared": content(190_000)}
         for path, data in files.items():
             self.put(path, data)

@@ -1,4 +1,4 @@
-"""A client whose process is stopped, or whose machine sleeps, in the middle of something."""
+"""Test clients that are stopped, or whose machine sleeps, in the middle of an operation."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ class Asleep(GridCase):
                 self.grid.network.weather(*way).bytes_per_second = bytes_per_second
 
     def sleep_in(self, transfer: Coroutine[Deferred[Any], Any, T], seconds: float) -> T:
-        """Its result, though the client sleeps while it is under way."""
+        """Suspend the client for ``seconds`` during a transfer, and return the transfer's
+        result.
+        """
         self.set_speed(1e6)
         work = self.begin(transfer)
         self.grid.advance(0.5)
@@ -41,19 +43,19 @@ class Asleep(GridCase):
         self.grid.advance(seconds)
         self.assertFalse(work.called)
         self.grid.network.resume("client-1")
-        self.grid.clock.callLater(0.001, self.clock.resume)  # what came meanwhile is read first
+        self.grid.clock.callLater(0.001, self.clock.resume)  # so that pending data is read first
         self.set_speed(BYTES_PER_SECOND)
         return self.grid.wait(work, seconds=20)
 
     def test_upload(self) -> None:
-        """It goes on where it was, after a minute or several."""
+        """An upload resumes after the client was suspended for 20 or 70 seconds."""
         for number, seconds in enumerate((20, 70)):
             data = content(12 * CHUNK, number)
             self.sleep_in(self.client.write_bytes(f"/{number}", data), seconds)
             self.assertEqual(self.read(f"/{number}"), data)
 
     def test_with_the_whole_grid(self) -> None:
-        """An upload goes on, too, where everything was on a laptop that was closed for a while."""
+        """An upload resumes after the client and the whole grid were suspended, as on a laptop."""
         self.set_speed(1e6)
         writing = self.begin(self.client.write_bytes("/f", content(12 * CHUNK)))
         self.grid.advance(0.5)
@@ -71,14 +73,14 @@ class Asleep(GridCase):
         self.grid.wait(writing, seconds=20)
 
     def test_download(self) -> None:
-        """So does a download."""
+        """A download resumes after the client was suspended for 20 or 200 seconds."""
         data = content(12 * CHUNK)
         self.put("/f", data)
         for seconds in (20, 200):
             self.assertEqual(self.sleep_in(self.client.read_bytes("/f"), seconds), data)
 
     def test_waiting_for_a_head(self) -> None:
-        """The time that a call has for its answer stands still."""
+        """Time spent suspended does not count towards a request's timeout."""
         for head in self.grid.heads:
             self.grid.network.cut("client-1", head.name)
         asked = self.begin(self.client.stat("/"))

@@ -1,4 +1,4 @@
-"""The trash: what was removed or replaced comes back, or goes for good."""
+"""Test the trash: restoring and permanently deleting removed or replaced files."""
 
 from __future__ import annotations
 
@@ -29,7 +29,9 @@ class TrashCase(GridCase):
 
 class Restoring(TrashCase):
     def test_file_and_folder(self) -> None:
-        """A removed file and a removed tree come back with their contents, where they were."""
+        """A removed file or tree can be restored with its contents, to its old path or a new
+        one.
+        """
         self.run_(self.client.mkdir("/d/e", parents=True))
         self.put("/d/e/f", content(2 * CHUNK))
         self.put("/g", b"1")
@@ -47,7 +49,7 @@ class Restoring(TrashCase):
         self.assertEqual(self.status().files, 2)
 
     def test_replaced_version(self) -> None:
-        """What was overwritten can be had back beside what replaced it."""
+        """An overwritten version can be restored to another path, but not over its replacement."""
         self.put("/f", b"old")
         self.put("/f", b"new", overwrite=True)
         (old,) = self.listed()
@@ -57,7 +59,7 @@ class Restoring(TrashCase):
         self.assertEqual((self.read("/f"), self.read("/f.old")), (b"new", b"old"))
 
     def test_no_such_number(self) -> None:
-        """Whatever number is asked for, the answer is one, and the heads go on."""
+        """Unknown trash ids, including very large ones, are handled without harming the heads."""
         operator = self.new_client("operator", role=Role.OPERATOR)
         for number in (1, 2**63 - 1, 2**63, 2**64 - 1):
             self.assertRaises(NoSuchPath, self.run_, self.client.restore(number))
@@ -66,7 +68,7 @@ class Restoring(TrashCase):
         self.put("/f", b"x")
 
     def test_gone(self) -> None:
-        """What was restored, or whose time is over, is not there any more."""
+        """An expired trash entry is no longer listed and cannot be restored."""
         self.put("/f", b"x")
         self.run_(self.client.remove("/f"))
         (one,) = self.listed()
@@ -78,7 +80,7 @@ class Restoring(TrashCase):
 
 class Emptying(TrashCase):
     def test_all(self) -> None:
-        """Emptying it gives the space back, after the grace; other files are not touched."""
+        """Emptying the trash requires an operator, frees its space and leaves other files alone."""
         self.put("/f", content(2 * CHUNK))
         self.put("/kept", b"x")
         self.run_(self.client.remove("/f"))
@@ -96,7 +98,7 @@ class Emptying(TrashCase):
 
 
 class FilledCase(TrashCase):
-    """Something old and something newer in the trash, and disks that can be filled."""
+    """A grid with an older and a newer trash entry, and disks that can be filled."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -107,7 +109,7 @@ class FilledCase(TrashCase):
         self.run_(self.client.remove("/new"))
 
     def fill(self, machine: Machine) -> None:
-        """There would be room for five chunks beside what is always kept free."""
+        """Shrink a machine's disk to five chunks plus the reserved space."""
         machine.disk.capacity_bytes = round((RESERVE_BYTES + 5 * CHUNK) / (1 - SPARE_FRACTION))
 
     def left(self) -> list[str]:
@@ -115,12 +117,12 @@ class FilledCase(TrashCase):
 
 
 class Yielding(FilledCase):
-    """When disks are full the trash yields by itself (R22)."""
+    """Early expiry of trash entries when the disks are full (R22)."""
 
     chunk_servers = 3
 
     def test_oldest(self) -> None:
-        """The oldest goes, and no more than is needed, and that is told."""
+        """The oldest entries expire first, only as many as needed, and an event records it."""
         for machine in self.grid.chunk_servers:
             self.fill(machine)
         self.grid.advance(4)
@@ -133,14 +135,14 @@ class Yielding(FilledCase):
         self.put("/more", content(CHUNK))
 
     def test_read_only(self) -> None:
-        """A disk that takes nothing, as it became read-only, is not full: nothing yields for it."""
+        """A read-only disk does not count as full, so no trash entry expires early."""
         self.grid.chunk_servers[0].disk.fail_next("create", errno.EROFS, times=100_000)
         self.put("/more", content(CHUNK))
         self.grid.advance(20)
         self.assertEqual(self.left(), ["/old", "/new"])
 
     def test_many_on_their_way(self) -> None:
-        """The first of very many tell how much room comes back, and nothing yields in vain."""
+        """Space about to be freed is estimated from a sample, so no entry expires needlessly."""
         self.patch(garbage_collector, "SAMPLE_CHUNKS", 2)
         for machine in self.grid.chunk_servers:
             self.fill(machine)
@@ -150,11 +152,13 @@ class Yielding(FilledCase):
 
 class FullHeads(TrashCase):
     heads = 3
-    log_sizes = LogSizes(ahead_bytes=0)  # as once the zeros have run out: they are room, too
+    log_sizes = LogSizes(ahead_bytes=0)  # no preallocation, which would provide extra space
 
     def test_stays_governable(self) -> None:
-        """Where a majority of the heads has hardly any room, nothing new gets a name, and removing
-        goes on; one of them alone is no reason (R22)."""
+        """If a majority of the heads is nearly full, writes fail but removals still work (R22).
+
+        A single full head does not block writes.
+        """
         self.put("/a", content(CHUNK))
         first, second, _ = self.grid.heads
         roomy_bytes = first.disk.capacity_bytes
@@ -163,7 +167,7 @@ class FullHeads(TrashCase):
         self.put("/b", content(CHUNK))
         second.disk.capacity_bytes = disk_space.RESERVE_BYTES // 2
         self.grid.advance(4)
-        self.run_(self.client.remove("/a"))  # with the log heads tell each other of their room
+        self.run_(self.client.remove("/a"))  # heads report their free space during log replication
         self.grid.advance(1)
         with self.assertRaises(NoSpace) as refused:
             self.put("/c", content(CHUNK))
@@ -179,8 +183,10 @@ class FullHeads(TrashCase):
         self.put("/c", content(CHUNK))
 
     def test_filled_by_others(self) -> None:
-        """Heads hold back some room for when others have filled their disks: removing goes on, also
-        at heads that ended for want of room, once they are started again (R22)."""
+        """A reserve lets heads process removals after other programs fill their disks (R22).
+
+        Heads that stopped for lack of space use the reserve when they are restarted.
+        """
         for path in ("/a", "/b"):
             self.put(path, content(CHUNK))
         self.grid.advance(4)
@@ -198,12 +204,14 @@ class FullHeads(TrashCase):
 
 
 class Roomy(FilledCase):
-    """With one server more than a chunk has replicas."""
+    """A grid with one more chunk server than the replication factor."""
 
     chunk_servers = 4
 
     def test_servers_away(self) -> None:
-        """It does not yield because servers with room are away, or have not told of it yet."""
+        """Trash does not expire early because servers with free space are down or have not
+        reported.
+        """
         full, *others = self.grid.chunk_servers
         self.fill(full)
         self.grid.advance(3)
@@ -219,12 +227,12 @@ class Roomy(FilledCase):
 
 class Full(TrashCase):
     def fill(self) -> None:
-        """No server has room for another byte."""
+        """Make every chunk server full."""
         for machine in self.grid.chunk_servers:
             machine.disk.capacity_bytes = 1024
 
     def test_stays_governable(self) -> None:
-        """On a full grid writing is refused as such, and every way of removing goes on (R22)."""
+        """On a full grid, writes fail with NoSpace and every kind of removal still works (R22)."""
         for name in "abc":
             self.put(f"/{name}", content(2 * CHUNK))
         self.fill()

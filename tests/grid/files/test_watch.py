@@ -1,4 +1,4 @@
-"""Who changed what: told to those who watch, as it comes, and to those who ask later."""
+"""Test the audit log, both as a live watch and as a history query."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def told(changes: list[Change]) -> list[tuple[str, str]]:
 class Watching(GridCase):
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # until the heads have agreed on the last level
+        self.grid.advance(2)  # until the heads agree on the latest feature level
 
     def so_far(self, path: str, since: int) -> list[Change]:
         async def read() -> list[Change]:
@@ -32,7 +32,7 @@ class Watching(GridCase):
         return self.run_(self.client.watch(path).begin())
 
     def test_all_kinds(self) -> None:
-        """Each change of a file is told in order, with who made it, when, and which version."""
+        """A watch reports every kind of change in order, with its user, time and file version."""
         watch = self.watch("/a")
         self.run_(self.client.mkdir("/a/b", parents=True))
         self.put("/a/f", b"1")
@@ -62,11 +62,11 @@ class Watching(GridCase):
         self.assertEqual([one.is_folder for one in found], [True] + 6 * [False])
         self.assertEqual({one.version for one in found[3:]}, {version})
         self.assertEqual(sorted(one.at for one in found), [one.at for one in found])
-        # It goes on after any of them.
+        # A watch can resume after any change.
         self.assertEqual(self.so_far("/a", found[2].number), found[3:])
 
     def test_waits(self) -> None:
-        """Whoever waits is told as soon as something happens there, and of nothing else."""
+        """A waiting watch promptly reports changes under its path, and no others."""
         watch = self.watch("/a")
         coming = self.begin(watch.next())
         self.put("/b", b"")
@@ -78,7 +78,7 @@ class Watching(GridCase):
         self.assertLess(self.grid.clock.seconds() - begun, 0.5)
 
     def test_too_many(self) -> None:
-        """Whoever finds no place to wait at the head is told some seconds later."""
+        """A watcher beyond the head's limit still gets its changes, a few seconds later."""
         self.patch(watches, "MAX_WATCHERS", 1)
         both = [self.watch("/a"), self.watch("/a")]
         coming = [self.begin(one.next()) for one in both]
@@ -89,8 +89,7 @@ class Watching(GridCase):
             self.assertEqual(getattr(self.successResultOf(one), "path", ""), "/a")
 
     def test_future(self) -> None:
-        """Whoever waits for what comes after a number that nothing has yet keeps nobody else from
-        being told."""
+        """A watch that waits on a future sequence number does not block other watches."""
         request = GetHistory(path="/b", after=10**12, as_kept=True, wait_ms=50_000)
         waiting = self.begin(self.client.access.session.wait(request, History, 50))
         self.grid.advance(1)
@@ -100,9 +99,9 @@ class Watching(GridCase):
         waiting.addErrback(lambda _: None).cancel()
 
     def test_folder_moves(self) -> None:
-        """A folder above what is watched, or in it, comes and goes with all that it holds."""
+        """A watch reports moves and removals of folders above or below its path."""
         watch = self.watch("/a/b")
-        self.put("/a", b"")  # a file
+        self.put("/a", b"")  # a file, not a folder
         self.run_(self.client.remove("/a"))
         self.run_(self.client.mkdir("/x/b/c", parents=True))
         self.run_(self.client.rename("/x", "/a"))
@@ -122,7 +121,7 @@ class Watching(GridCase):
         )
 
     def test_not_kept(self) -> None:
-        """Where changes are kept no more, the error says from where to watch on."""
+        """If changes were trimmed from the log, HistoryGone gives the position to resume from."""
         self.patch(audit_log, "MAX_CHANGES", 10)
         self.patch(audit_log, "TRIM_BATCH", 5)
         first = self.watch("/")
@@ -137,7 +136,7 @@ class Watching(GridCase):
 
 
 class Rights(RightsCase):
-    """Ann and bob watch what they may see, and no more."""
+    """Watches and history queries, which show only what the user's permissions allow."""
 
     def told_to(self, client: GridClient, path: str = "/") -> list[tuple[str, str, str]]:
         async def read() -> list[tuple[str, str, str]]:
@@ -147,8 +146,7 @@ class Rights(RightsCase):
         return self.run_(read())
 
     def test_seen(self) -> None:
-        """What leaves the folder that somebody may read is removed for him, and what comes there
-        comes from nowhere."""
+        """A move out of a user's view appears as a removal, and a move into it has no source."""
         self.since = self.run_(self.ann.watch().begin()).since
         self.run_(self.operator.rename("/home/ann/deep", "/home/bob/ann"))
         self.run_(self.bob.remove("/home/bob/file"))
@@ -161,7 +159,8 @@ class Rights(RightsCase):
         self.assertEqual(self.told_to(self.bob), [moved, ("removed", "", "/home/bob/file")])
         self.assertEqual(self.told_to(self.cid), [])
         self.assertEqual(len(self.told_to(self.operator)), 3)
-        # What he watches may lie in a folder of which he sees no more than the way.
+        # Changes to an ancestor of the watched folder are reported, even if the user can only
+        # traverse it.
         self.since = self.run_(self.ann.watch().begin()).since
         self.run_(self.operator.rename("/home", "/house"))
         self.assertEqual(self.told_to(self.ann, "/home/ann"), [("moved", "/home", "/house")])
@@ -169,13 +168,13 @@ class Rights(RightsCase):
         self.run_(self.operator.remove("/home", recursive=True))
         self.assertEqual(self.told_to(self.ann, "/home/ann")[2:], [("removed", "", "/home")])
         self.assertEqual(self.told_to(self.cid), [])
-        # Another folder in the place of one that was his does not tell what was there.
+        # A grant on a new folder does not reveal the history of an earlier folder at the same path.
         self.run_(self.operator.mkdir("/home/bob", parents=True))
         self.run_(self.operator.grant("cid", "read", "/home/bob"))
         self.assertEqual(self.told_to(self.cid), [("made", "", "/home/bob")])
 
     def test_who(self) -> None:
-        """Of the grid itself everybody knows what he did, and operators know everything."""
+        """Users see only their own administrative changes, and operators see all of them."""
 
         async def kinds(client: GridClient, who: str = "") -> set[str]:
             return {one.kind async for one in client.history(who=who)}
@@ -189,7 +188,7 @@ class Rights(RightsCase):
 
 class Failover(HeadsCase):
     def test_no_gap(self) -> None:
-        """A watch goes on at the next leader where it was at the last, and after a start of all."""
+        """A watch resumes without gaps after a failover and after a restart of all heads."""
         self.grid.advance(2)
         watch = self.run_(self.client.watch("/a").begin())
         expected = []

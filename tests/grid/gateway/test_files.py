@@ -1,4 +1,4 @@
-"""Files and folders over plain HTTPS, as a gateway answers for them."""
+"""Test the gateway's plain HTTPS interface to files and folders."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ from tests.http.wire import Wire
 
 
 class Broken(BytesBody):
-    """The client goes away in the middle."""
+    """A request body whose client disconnects midway."""
 
     async def next(self) -> Bytes:
         piece = await super().next()
@@ -56,21 +56,21 @@ class Broken(BytesBody):
 
 
 async def whole(answer: Answer) -> bytes:
-    """The body, also of one that is made while it is sent."""
+    """Return the complete body of a response, even if it is streamed."""
     if isinstance(answer.body, (bytes, bytearray, memoryview)):
         return bytes(answer.body)
     return b"".join([piece async for piece in answer.body])
 
 
 def named(plain: str, exact: str) -> tuple[str, str]:
-    """How Content-Disposition names a file."""
+    """Return the two file name parameters of a Content-Disposition header."""
     return f'filename="{plain}"', f"filename*=UTF-8''{exact}"
 
 
 class FilesCase(GridCase):
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # let the heads agree on a feature level
         self.files = FilesApi(self.client_for)
 
     async def client_for(self, request: Request) -> GridClient:
@@ -83,7 +83,7 @@ class FilesCase(GridCase):
         body: Body | bytes = b"",
         headers: Sequence[tuple[str, str]] = (),
     ) -> tuple[int, dict[str, str], bytes]:
-        """Status, headers and body of the answer."""
+        """Send a request, and return the status, headers and body of the response."""
 
         async def asked() -> tuple[Answer, bytes]:
             request = Request(
@@ -104,7 +104,9 @@ class FilesCase(GridCase):
 
 class Contents(FilesCase):
     def test_there_and_back(self) -> None:
-        """What was put comes back, and the library sees it too, whatever its length and name."""
+        """A file of any size or name that is stored with PUT is readable by GET and by the
+        library.
+        """
         for size in (0, 1, CHUNK, 5 * CHUNK + 17):
             for name in ("a b+c%.txt", "Übung 😀", "<script>\"&'", "a\tb\\"):
                 data = content(size, seed=size + len(name))
@@ -118,7 +120,7 @@ class Contents(FilesCase):
                 self.assertEqual(found["ETag"], headers["ETag"])
 
     def test_pieces(self) -> None:
-        """A body of unknown length is stored while it comes."""
+        """A request body of unknown length is stored as it arrives."""
         data = content(3 * CHUNK + 5)
         pieces = [data[start : start + 70_001] for start in range(0, len(data), 70_001)]
         body = BytesBody(*pieces)
@@ -127,14 +129,16 @@ class Contents(FilesCase):
         self.assertEqual(self.read("/a"), data)
 
     def test_part(self) -> None:
-        """A part does not replace the whole, as it would when an upload is resumed."""
+        """A PUT with Content-Range, as sent by a resumed upload, is rejected and replaces
+        nothing.
+        """
         self.put("/a", b"hello world")
         headers = [("content-range", "bytes 6-10/11")]
         self.assertEqual(self.ask("PUT", "/files/a", b"world", headers)[0], 501)
         self.assertEqual(self.read("/a"), b"hello world")
 
     def test_broken_off(self) -> None:
-        """Of a body that does not become whole nothing is published, however long it is."""
+        """An incomplete request body publishes no file, whatever its length."""
         for length in (10, 4 * CHUNK):
             body = Broken(content(length), length=2 * length)
             self.assertEqual(self.ask("PUT", "/files/a", body)[0], 400)
@@ -142,7 +146,9 @@ class Contents(FilesCase):
                 self.run_(self.client.stat("/a"))
 
     def test_ranges(self) -> None:
-        """Parts come back with their place; the end of the file is no error, beyond it is."""
+        """Range requests return 206 and are clipped to the file; a range past its end returns
+        416.
+        """
         data = content(3 * CHUNK)
         self.put("/a", data)
         for said, start, end in (
@@ -158,7 +164,9 @@ class Contents(FilesCase):
         self.assertEqual((status, headers["Content-Range"]), (416, f"bytes */{len(data)}"))
 
     def test_type(self) -> None:
-        """The type is the one that was given, or what the name says; no page runs here."""
+        """The content type is the stored one or follows from the name; HTML is never served
+        inline.
+        """
         self.ask("PUT", "/files/a.html", b"<script>", [("content-type", "text/x-märchen")])
         self.put("/b.html", b"<script>")
         self.put('/c".png', b"")
@@ -182,8 +190,7 @@ class Contents(FilesCase):
 
 class Changes(FilesCase):
     def test_link(self) -> None:
-        """Conditions on a symbolic link are about what one reads there; it is the link that is
-        replaced."""
+        """A conditional PUT on a symbolic link checks the target's ETag but replaces the link."""
         self.put("/file", b"1")
         ingest = FileWriter(
             context=self.client.access,
@@ -199,7 +206,7 @@ class Changes(FilesCase):
         self.assertEqual((self.read("/link"), self.read("/file")), (b"2", b"1"))
 
     def test_conditions(self) -> None:
-        """Nothing is replaced or removed that is not what the client has seen."""
+        """If-Match and If-None-Match are honoured by PUT, GET and DELETE."""
         _, old, _ = self.ask("PUT", "/files/a", b"1", [("if-none-match", "*")])
         self.assertEqual(self.ask("PUT", "/files/a", b"2", [("if-none-match", "*")])[0], 412)
         status, new, _ = self.ask("PUT", "/files/a", b"3", [("if-match", old["ETag"])])
@@ -214,7 +221,7 @@ class Changes(FilesCase):
         self.assertEqual(self.ask("PUT", "/files/a", b"4", [("if-match", "*")])[0], 412)
 
     def test_lost_race(self) -> None:
-        """Of two who replace the same version one is told that he was late."""
+        """A conditional PUT gets 412 if another client replaces the file during the upload."""
 
         class Late(BytesBody):
             async def next(late) -> Bytes:
@@ -226,7 +233,9 @@ class Changes(FilesCase):
         self.assertEqual((status, self.read("/a")), (412, b"theirs"))
 
     def test_folders(self) -> None:
-        """Folders are made and removed; a full one only on purpose, and never taken for a file."""
+        """Folders can be created and removed, but not overwritten; non-empty ones need
+        recursive.
+        """
         self.assertEqual(self.ask("PUT", "/files/a/b/")[0], 201)
         self.assertEqual(self.ask("PUT", "/files/a/b", b"x")[0], 409)
         self.assertEqual(self.ask("PUT", "/files/c/", b"x")[0], 400)
@@ -235,10 +244,10 @@ class Changes(FilesCase):
         self.assertEqual(self.ask("DELETE", "/files/a")[0], 404)
 
     def test_wrong_paths(self) -> None:
-        """What is no path of the grid is refused, and not made one."""
+        """Invalid paths are rejected instead of normalized, and an unsupported method gets 405."""
         for path in ("//a", "/a/../b", "/a/./b", "/%FF", "/a%00", "/100%", "/" + "a" * 256):
             self.assertEqual(self.ask("GET", f"/files{path}")[0], 400, path)
-        self.assertEqual(self.ask("GET", "/files/%1B[31m")[2][:10], b"/\\x1b[31m:")  # on a terminal
+        self.assertEqual(self.ask("GET", "/files/%1B[31m")[2][:10], b"/\\x1b[31m:")  # escaped
         status, headers, _ = self.ask("POST", "/files/a")
         self.assertEqual((status, "PUT" in headers["Allow"]), (405, True))
 
@@ -349,7 +358,7 @@ class Folders(FilesCase):
             self.put(f"/{path}", data)
 
     def test_listing(self) -> None:
-        """A folder is JSON of what is in it, in any number of pages."""
+        """GET on a folder returns its entries as JSON, however many pages the listing has."""
         self.patch(namespace, "LIST_PAGE", 7)
         for target in ("/files/top", "/files/top/"):
             status, headers, body = self.ask("GET", target)
@@ -361,7 +370,7 @@ class Folders(FilesCase):
         self.assertEqual([one["name"] for one in json.loads(self.ask("GET", "/files")[2])], ["top"])
 
     def test_tar(self) -> None:
-        """All that is below it comes as one archive."""
+        """A folder can be downloaded recursively as a tar archive."""
         status, headers, body = self.ask("GET", "/files/top?archive=tar")
         self.assertEqual((status, headers["Content-Type"]), (200, "application/x-tar"))
         self.assertIn('filename="top.tar"', headers["Content-Disposition"])
@@ -381,7 +390,7 @@ class Folders(FilesCase):
         self.assertEqual(self.ask("GET", "/files/top?archive=rar")[0], 400)
 
     def test_zip_of_any_time(self) -> None:
-        """Years that zip cannot say are the nearest ones that it can."""
+        """Timestamps outside the range of the zip format are clamped to that range."""
         local = FilePath(self.mktemp())
         local.setContent(b"text")
         for year, said in ((1970, 1980), (2200, 2107)):
@@ -394,14 +403,14 @@ class Folders(FilesCase):
 
 
 class Door:
-    """Lets in whom the test makes."""
+    """A fake listener; the test creates the connections itself."""
 
     def close(self) -> Deferred[None]:
         return succeed(None)
 
 
 class Served(GridCase):
-    """A whole gateway, spoken to in HTTP."""
+    """Tests that send raw HTTP to a complete gateway."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -427,7 +436,7 @@ class Served(GridCase):
         key: tuple[str, str] | None = None,
         holder: Identity | None = None,
     ) -> bytes:
-        """All that the gateway says to one request, of whom the key or the certificate shows."""
+        """Send one request with an access key or a certificate, and return the raw response."""
         lines = [f"{line} HTTP/1.1", "Host: gateway", "Connection: close"]
         if holder is None:
             access_key, secret_key = key or self.key[1:]
@@ -441,7 +450,7 @@ class Served(GridCase):
         return wire.take()
 
     def test_key(self) -> None:
-        """Who shows a key uses the grid with its rights, and nobody else gets in."""
+        """A request with a valid access key has that key's permissions; an invalid key gets 401."""
         self.assertIn(b" 201 ", self.ask("PUT /files/a", b"hello"))
         self.assertTrue(self.ask("GET /files/a").endswith(b"\r\n\r\nhello"))
         for wrong in (("", ""), (self.key.access_key, "guess"), ("A" * 20, self.key.secret_key)):
@@ -453,7 +462,7 @@ class Served(GridCase):
         self.assertIn(b" 200 ", self.ask("GET /files/a"))
 
     def test_nonsense_for_a_key(self) -> None:
-        """Whatever stands where a key should be is refused, and never a fault of the gateway."""
+        """A malformed Authorization header gets 401 and never causes an internal error."""
         for shown in ("", "Basic", "Basic \xe9", "Basic w6k6=", "Basic /zr/", "Bearer x"):
             request = Request(
                 method="GET", target=b"/files/a", headers=Headers([("authorization", shown)])
@@ -463,8 +472,10 @@ class Served(GridCase):
             self.assertEqual(caught.exception.status, 401, shown)
 
     def test_certificate(self) -> None:
-        """Who shows a certificate of the grid needs no key, until it is revoked. Of an operator's
-        rights none is left here."""
+        """A client certificate authenticates without an access key until it is revoked.
+
+        An operator certificate has no operator privileges at the gateway.
+        """
         self.run_(self.operator.grant("eve", "read", "/"))
         eve, ops = (Identity("simulated", role, name, valid_from=5)
                     for role, name in ((Role.CLIENT, "eve"), (Role.OPERATOR, "ops")))  # fmt: skip
@@ -478,7 +489,7 @@ class Served(GridCase):
         self.assertIn(b" 403 ", self.ask("GET /files/a", holder=eve))
 
     def test_removed_key(self) -> None:
-        """A key that is removed opens nothing any more, also not what it opened a moment ago."""
+        """A removed access key stops working at once, even if the gateway has it cached."""
         self.ask("PUT /files/a", b"hello")
         self.run_(self.operator.accounts.remove_key("ada"))
         self.assertNotIn(b"hello", self.ask("GET /files/a"))
@@ -486,7 +497,7 @@ class Served(GridCase):
         self.assertIn(b" 401 ", self.ask("GET /files/a"))
 
     def test_s3(self) -> None:
-        """What is signed with a key is S3's, and means the same files."""
+        """Signed requests are handled as S3 requests and reach the same files."""
         now = self.operator.access.runtime.wall_seconds()
 
         def asked(method: str, path: str, *pieces: bytes, **how: Any) -> Answer:
@@ -503,8 +514,9 @@ class Served(GridCase):
         self.assertTrue(self.ask("GET /files/files/a%20b").endswith(b"hello"))
 
     def test_told(self) -> None:
-        """The id of a request is in its answer, for S3 by that name too; and the log has no secret
-        of a link."""
+        """Responses carry a request id, also in the S3 header, and the log omits secrets in
+        URLs.
+        """
         _, access_key, secret_key = self.key
         now = self.operator.access.runtime.wall_seconds()
         link = signed(
@@ -522,7 +534,7 @@ class Served(GridCase):
         self.assertEqual(service.describe_request(share), "GET /share")
 
     def test_crowd(self) -> None:
-        """Idle connections make room for others; those at work do not."""
+        """At the connection limit, idle connections are evicted and busy ones are not."""
         self.patch(service, "MAX_CONNECTIONS", 2)
 
         def come(asks: bytes = b"") -> Wire:
@@ -538,7 +550,7 @@ class Served(GridCase):
             come()
 
     def test_crowd_that_stays(self) -> None:
-        """An idle connection that is slow to end makes room once, and not for everybody."""
+        """An idle connection that is slow to close frees one slot, not one for every newcomer."""
         self.patch(service, "MAX_CONNECTIONS", 2)
         self.patch(Wire, "loseConnection", lambda wire: setattr(wire, "asked_to_end", True))
         wires = [Wire(self.connect("198.51.100.7:4000", None)) for _ in range(4)]
@@ -548,7 +560,9 @@ class Served(GridCase):
         self.assertEqual(found, [True, True, False, False])
 
     def test_health(self) -> None:
-        """Balancers need no key; a gateway is ready while the grid has a leader."""
+        """Health checks need no access key, and a gateway is ready only while the grid has a
+        leader.
+        """
         for path in ("live", "ready"):
             self.assertIn(b" 200 ", self.ask(f"GET /health/{path}", key=("", "")))
         self.grid.head.kill()

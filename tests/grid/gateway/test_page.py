@@ -1,4 +1,4 @@
-"""What a gateway answers to its page: who is let in, and what is done for him."""
+"""Test the gateway's API for the web page: authentication and operations."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class PageCase(GridCase):
         self.page = self.new_page("gateway-1")
 
     def new_page(self, name: str) -> PageRouter:
-        """Of a gateway of its own."""
+        """Return the page router of a new gateway."""
         client = self.new_client(name, role=Role.GATEWAY)
         callers = Callers(client)
         self.addCleanup(lambda: self.run_(client.close()))
@@ -85,7 +85,7 @@ class PageCase(GridCase):
         return json.loads(answer.body)
 
     def log_in(self) -> list[tuple[str, str]]:
-        """The cookie as the browser sends it."""
+        """Log in, and return the Cookie header that a browser would send."""
         _, access_key, secret_key = self.key
         answer = self.ask(
             "POST", "/page/session", {"access_key": access_key, "secret_key": secret_key}
@@ -96,7 +96,9 @@ class PageCase(GridCase):
 
 class Sessions(PageCase):
     def test_cookie(self) -> None:
-        """Scripts and other sites cannot use it, and the secret is not in it."""
+        """The session cookie is protected from scripts and other sites, and omits the secret
+        key.
+        """
         _, access_key, secret_key = self.key
         asked = {"access_key": access_key, "secret_key": secret_key}
         cookie = dict(self.ask("POST", "/page/session", asked).headers)["Set-Cookie"]
@@ -107,7 +109,7 @@ class Sessions(PageCase):
         self.assertTrue(gone.startswith(f"{COOKIE}=; Max-Age=0;"))
 
     def test_several_gateways(self) -> None:
-        """A session that one began is good at all others, whose clocks are never quite alike."""
+        """A session started at one gateway is valid at the others, despite clock skew."""
         cookie, other = self.log_in(), self.new_page("gateway-2")
         now = sessions.Sessions._now
         for behind in (0, 2):
@@ -118,7 +120,7 @@ class Sessions(PageCase):
             self.assertEqual(json.loads(answer.body), said)
 
     def test_refused(self) -> None:
-        """Nobody gets in without a key, nor with what looks like a session."""
+        """Wrong access keys and forged session cookies get 401."""
         _, access_key, secret_key = self.key
         for wrong in ((access_key, "guess"), ("A" * 20, secret_key), ("", ""), ("eve@5", "x")):
             asked = dict(zip(("access_key", "secret_key"), wrong, strict=True))
@@ -134,7 +136,7 @@ class Sessions(PageCase):
             self.assertNotIn("Basic", dict(answer.headers)["WWW-Authenticate"])
 
     def test_end(self) -> None:
-        """It ends by itself, and with the key."""
+        """A session ends when it expires or when its access key is removed."""
         self.patch(sessions, "SESSION_SECONDS", 60)
         cookie = self.log_in()
         self.grid.advance(50)
@@ -147,7 +149,9 @@ class Sessions(PageCase):
         self.assertEqual(self.ask("GET", "/page/list", headers=cookie).status, 401)
 
     def test_certificate(self) -> None:
-        """Who shows one needs no session; a machine's is none of a person."""
+        """A client certificate works without a session until revoked; a node certificate does
+        not.
+        """
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         answer = self.ask("GET", "/page/session", holder=eve)
         assert isinstance(answer.body, bytes)
@@ -158,7 +162,7 @@ class Sessions(PageCase):
         self.assertEqual(self.ask("GET", "/page/session", holder=head).status, 401)
 
     def test_other_sites(self) -> None:
-        """What another site has the browser ask changes nothing, whoever is logged in."""
+        """Cross-site requests are rejected and change nothing, even for a logged-in user."""
         self.put("/a", b"hello")
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         cookie = self.log_in()
@@ -182,7 +186,7 @@ class Sessions(PageCase):
 
 class Views(PageCase):
     def test_parts(self) -> None:
-        """The page is there for everybody, runs only its own scripts, and is not sent twice."""
+        """The page's assets are public, allow only their own scripts, and support ETag caching."""
         answer = self.ask("GET", "/")
         headers = dict(answer.headers)
         self.assertEqual((answer.status, headers["Content-Type"][:9]), (200, "text/html"))
@@ -197,7 +201,7 @@ class Views(PageCase):
             self.assertEqual(self.ask("GET", nothing).status, 404, nothing)
 
     def test_names(self) -> None:
-        """Names of any characters come and go as they are."""
+        """File names with unusual characters are preserved and cannot inject headers."""
         cookie = self.log_in()
         for name in ODD_NAMES:
             answer = self.ask("PUT", f"/page/files/new/{quote(name)}", b"x", cookie)
@@ -208,7 +212,7 @@ class Views(PageCase):
         self.assertEqual({one["name"] for one in entries}, set(ODD_NAMES))
 
     def test_pages(self) -> None:
-        """A long folder comes in parts."""
+        """A long folder listing is paginated."""
         self.patch(namespace, "LIST_PAGE", 2)
         names = ["a", "b&c", "d+e", "f"]
         for name in names:
@@ -221,7 +225,7 @@ class Views(PageCase):
         self.assertEqual(found, names)
 
     def test_trash(self) -> None:
-        """What is removed is in the trash, the latest first, and can be restored."""
+        """Removed entries are listed in the trash, newest first, and can be restored."""
         cookie = self.log_in()
         for path in ("/b", "/a"):
             self.assertEqual(self.ask("POST", "/page/folder", {"path": path}, cookie).status, 204)
@@ -254,7 +258,7 @@ class Views(PageCase):
         self.assertEqual(len(self.read_json("/page/trash", cookie)["entries"]), 1)
 
     def test_rights(self) -> None:
-        """It is told what its user may do, and nothing of others; the grid decides."""
+        """The page sees only its user's own grants, and the grid enforces them."""
         cookie = self.log_in()
         self.run_(self.operator.mkdir("/mine"))
         self.run_(self.operator.grant("eve", "change", "/"))
@@ -268,7 +272,7 @@ class Views(PageCase):
         self.assertEqual(answer.status, 403)
 
     def test_managers(self) -> None:
-        """Who manages a folder grants rights to it, takes them away, and ends links."""
+        """A folder's manager can add and revoke grants on it, and end its share links."""
         self.run_(self.operator.mkdir("/mine"))
         self.run_(self.operator.grant("ada", "manage", "/mine"))
         cookie = self.log_in()
@@ -293,7 +297,7 @@ class Views(PageCase):
         self.assertEqual((len(found["grants"]), found["shares"], found["keys"]), (1, [], None))
 
     def test_long_folders(self) -> None:
-        """One that is not read to its end is gone on with at any name."""
+        """A folder listing can start at any name."""
         for name in ("a", "ab", "b", "\ue000", "\ue000b", "\uffff"):
             self.put(f"/{name}", b"")
         cookie = self.log_in()
@@ -308,7 +312,7 @@ class Views(PageCase):
             self.assertEqual(found[0]["name"], first, start)
 
     def test_file(self) -> None:
-        """Where it lies, and who may touch it."""
+        """File details include the chunk locations and the grants that apply."""
         self.run_(self.client.mkdir("/a"))
         self.put("/a/b.txt", b"x" * 3 * CHUNK)
         self.run_(self.operator.grant("ada", "read", "/"))
@@ -318,10 +322,10 @@ class Views(PageCase):
         self.assertEqual(sum(said["servers"].values()), 9)
         self.assertEqual(
             [one["who"] for one in said["grants"]], ["ada"]
-        )  # eve's are not his to know
+        )  # ada may not see eve's grants
 
     def test_wrong_bodies(self) -> None:
-        """What is no request of the page is refused, and changes nothing."""
+        """Malformed request bodies are rejected and change nothing."""
         cookie = self.log_in()
         for body in (b"", b"{", b"[]", b"[" * 10_000, b'{"path": 5}', b'{"path": "/\\ud800"}'):
             self.assertEqual(self.ask("POST", "/page/folder", body, cookie).status, 400, body[:9])
@@ -351,7 +355,9 @@ class Short(PageCase):
     settings = {"inline_bytes": 1000}
 
     def test_no_server_takes_it(self) -> None:
-        """What is told of a file does not wait for chunk servers that are away."""
+        """The details of an inline file are returned without waiting for chunk servers that are
+        down.
+        """
         self.run_(self.client.access.session.renewed_level())
         self.put("/a.txt", b"short")
         cookie = self.log_in()
@@ -368,7 +374,7 @@ class Uploads(PageCase):
     settings = {"chunk_bytes": CHUNK}
 
     def test_pieces(self) -> None:
-        """A large file comes in pieces, and goes on where it was, at another gateway too."""
+        """A large file is uploaded in pieces, and the upload can resume at another gateway."""
         self.patch(uploads, "MIN_PIECE_BYTES", 2 * CHUNK)
         data, cookie = content(5 * CHUNK + 7), self.log_in()
         said = {"path": "/new/deep/large", "size": len(data), "changed": 5, "type": "text/x"}
@@ -382,7 +388,7 @@ class Uploads(PageCase):
             piece = data[(number - 1) * length : number * length]
             target = f"/page/files{begun['folder']}/{number:05d}"
             self.assertEqual(self.ask("PUT", target, piece, cookie).status, 201)
-        for _ in range(2):  # its answer may be lost
+        for _ in range(2):  # the response may be lost
             self.assertEqual(self.ask("POST", "/page/end-upload", said, cookie).status, 204)
         self.assertEqual(self.read("/new/deep/large"), data)
         self.assertEqual(self.run_(self.client.stat("/new/deep/large")).content_type, "text/x")
@@ -392,8 +398,9 @@ class Uploads(PageCase):
         )
 
     def test_forgotten(self) -> None:
-        """A large file that never came whole is given back after its time, wherever it was to be,
-        once somebody looks at anything in the same folder at the top."""
+        """An abandoned upload is deleted after it expires, when its top-level folder is next
+        listed.
+        """
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
         self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         cookie = self.log_in()
@@ -413,8 +420,7 @@ class Uploads(PageCase):
             self.assertRaises(NoSuchPath, self.run_, self.client.stat(folder.rpartition("/")[0]))
 
     def test_wrong_clock(self) -> None:
-        """What others upload stays, whose clock is ever wrong: a head's, or that of a laptop on
-        which somebody looks at the page."""
+        """A wrong clock on a head or on a user's machine does not expire other users' uploads."""
 
         def begin(days: int, name: str) -> str:
             runtime, identity = self.grid.client_runtime(name)
@@ -442,7 +448,9 @@ class Uploads(PageCase):
             self.assertTrue(self.run_(self.client.stat(folder)).is_folder)
 
     def test_lengths(self) -> None:
-        """Pieces are one chunk, or whole ones, and no more than can be joined."""
+        """The piece size is one chunk or a multiple of it, and keeps the pieces few enough to
+        join.
+        """
         mib = 1024 * 1024
         for size, chunk_bytes, wanted in (
             (100 * mib, 64 * mib, 32 * mib),
@@ -454,7 +462,7 @@ class Uploads(PageCase):
 
 class Live(PageCase):
     async def hear(self, frames: AsyncGenerator[bytes, None], kind: str) -> Any:
-        """What is told next of this kind."""
+        """Return the data of the next server-sent event of the given kind."""
         async for frame in frames:
             name, data = frame.decode().strip().split("\n")
             if name == f"event: {kind}":
@@ -469,7 +477,7 @@ class Live(PageCase):
         return body  # type: ignore[no-any-return]
 
     def test_many_pages(self) -> None:
-        """All pages are told what the heads were asked once; and that a server has gone."""
+        """All open pages share one status query, and learn when a chunk server goes down."""
         self.run_(self.operator.grant("ada", "read", "/"))
         cookie, asked = self.log_in(), 0
         look = self.page.status_cache._client.status
@@ -500,7 +508,7 @@ class Live(PageCase):
         self.assertIn("joined", {one["kind"] for one in events})
 
     def test_end(self) -> None:
-        """A page that stays open is told no more once its key is removed."""
+        """A page's event stream ends once its access key is removed."""
         self.page.status_cache.start()
         self.grid.advance(1)
         stream = self.follow(self.log_in())
@@ -510,7 +518,7 @@ class Live(PageCase):
         self.assertIsNone(self.run_(self.hear(stream, "nothing")))
 
     def test_right_taken_away(self) -> None:
-        """Who may no longer read everything is told no more of everybody's files."""
+        """A user who loses read access to the root no longer receives grid-wide events."""
         self.run_(self.operator.mkdir("/mine"))
         for path in ("/mine", "/"):
             self.run_(self.operator.grant("ada", "read", path))
@@ -521,7 +529,7 @@ class Live(PageCase):
         self.run_(self.hear(stream, "events"))
         self.run_(self.operator.revoke_grant("ada", "/"))
         self.grid.advance(CHECK_SECONDS)
-        self.assertNotIn("ended", self.run_(self.rest(stream)))  # the page only asks again
+        self.assertNotIn("ended", self.run_(self.rest(stream)))  # the page just reconnects
         self.run_(self.operator.grant("@nobody", "read", "/"))
         for has_left in (True, False):
             told = self.run_(self.first(self.follow(cookie), 3))
@@ -536,7 +544,7 @@ class Live(PageCase):
         return [(await frames.__anext__()).decode().split()[1] for _ in range(count)]
 
     def test_no_leader(self) -> None:
-        """The page says so, and that it is over."""
+        """The event stream reports the loss of the leader and its return."""
         self.page.status_cache.start()
         self.grid.advance(1)
         stream = self.follow(self.log_in())
@@ -551,7 +559,7 @@ class Live(PageCase):
 
 class OnOneMachine(PageCase):
     def test_owner(self) -> None:
-        """An operator makes keys and empties servers there; nobody else gets in."""
+        """On the local page, the operator can manage keys and drain servers; others are refused."""
         self.put("/a", b"hello", replication=5)
         identity = Identity("simulated", Role.OPERATOR, "ops")
         owner = LocalUser(self.operator, identity, "127.0.0.1:8000")
@@ -606,10 +614,10 @@ class OnOneMachine(PageCase):
         self.assertEqual(ask("lead", {"head": "head-9"}, [*here, cookie]).status, 400)
 
     def test_address(self) -> None:
-        """The page is at a port of this machine, and its address lets its owner in."""
+        """The local page listens on loopback, and its URL contains a login token."""
         local, reactor = LocalPage(self.operator, None, "https://GATEWAY"), MemoryReactor()
         address = self.run_(local.start(reactor, 8000))
-        self.addCleanup(lambda: self.begin(local.stop()))  # that port never closes
+        self.addCleanup(lambda: self.begin(local.stop()))  # the fake port never closes
         ((port, _, _, interface),) = reactor.tcpServers
         self.assertEqual((port, interface), (8000, "127.0.0.1"))
         self.assertRegex(address, r"^http://127\.0\.0\.1:8000/#enter/[\w-]{43}$")
@@ -621,7 +629,7 @@ class OnOneMachine(PageCase):
         connection.connectionLost()
 
     def test_gateway(self) -> None:
-        """A gateway lends nobody an operator's rights."""
+        """A gateway refuses operator actions, even with an operator certificate."""
         ops = Identity("simulated", Role.OPERATOR, "ops", valid_from=5)
         for what, body in (
             ("key", {"name": "bob"}),

@@ -1,4 +1,4 @@
-"""A machine that was copied with its certificate and its disk."""
+"""Test a machine that was cloned together with its certificate and disk."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ class CloneTests(GridCase):
     chunk_servers = 3
 
     def test_waits_its_turn(self) -> None:
-        """It asks ever more rarely whether it may join, and is there once the first one is gone."""
+        """A cloned chunk server retries joining with backoff, and joins once the original stops."""
         tries: list[float] = []
         real = Roster.join
 
-        @wraps(real)  # with what it answers
+        @wraps(real)  # keeps the declared reply type
         async def join(*arguments: object) -> object:
             tries.append(self.grid.clock.seconds())
             return await real(*arguments)  # type: ignore[arg-type]

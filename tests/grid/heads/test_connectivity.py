@@ -1,4 +1,4 @@
-"""A leader that does not hear the chunk servers gives way to a head that does."""
+"""Test that a leader that cannot reach the chunk servers hands over to a head that can."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from filegrid.simulation.grid import Machine
 from tests.grid.multi_head_case import HeadsCase
 
 MAX_SECONDS = 8.0
-"""Until a server counts as silent, it has been so for a while, and all have been asked."""
+"""The time to detect silent servers, wait out the hold time and query the other heads."""
 
 
 class Hearing(HeadsCase):
     chunk_servers = 5
 
     def part(self, machine: Machine, *numbers: int) -> None:
-        """Cut it off from the chunk servers of these numbers alone."""
+        """Partition a machine from the chunk servers with the given numbers."""
         for number in numbers:
             self.grid.network.cut(machine.name, f"chunk-{number}")
 
@@ -22,8 +22,7 @@ class Hearing(HeadsCase):
         return self.node(self.leader())._election.leader_epoch
 
     def test_gives_way(self) -> None:
-        """Within seconds, to the one head that hears them: what cannot be written waits so long,
-        and no second head takes its turn."""
+        """Leadership moves within seconds, and only once, to the head that reaches the servers."""
         old, (deaf, good) = self.leader(), self.standbys()
         self.part(old, 1, 2, 3, 4, 5)
         self.part(deaf, 1, 2, 3, 4)
@@ -36,8 +35,9 @@ class Hearing(HeadsCase):
         self.assertEqual((self.leader(), self.epoch()), (good, epoch))
 
     def test_restarted(self) -> None:
-        """A head that restarted stands by, and the grid is green, once the chunk servers have
-        joined it: until then it could not lead."""
+        """A restarted head counts as down until the chunk servers join it, since it could not
+        lead.
+        """
         machine = self.standbys()[0]
         self.until(lambda: self.status().condition == "green")
         machine.kill()
@@ -53,7 +53,7 @@ class Hearing(HeadsCase):
         self.assertEqual(len([one for one in self.node(machine)._roster if one.link]), 5)
 
     def test_others_hear_no_more(self) -> None:
-        """Whoever hears some leads on where others hear others, and not twice as many."""
+        """A leader stays if no other head reaches at least twice as many chunk servers."""
         old, others = self.leader(), self.standbys()
         self.part(old, 1, 2, 3)
         for other in others:
@@ -62,7 +62,7 @@ class Hearing(HeadsCase):
         self.assertEqual((self.leader(), self.epoch()), (old, 1))
 
     def test_all_dead(self) -> None:
-        """Where the servers themselves are away, nobody else would do better."""
+        """The leader stays if the chunk servers are unreachable from every head."""
         old = self.leader()
         for machine in self.grid.chunk_servers[:4]:
             self.grid.network.isolate(machine.name)
@@ -70,7 +70,7 @@ class Hearing(HeadsCase):
         self.assertEqual((self.leader(), self.epoch()), (old, 1))
 
     def test_coming_and_going(self) -> None:
-        """The leader of the moment is cut off time and again: it gives way more and more slowly."""
+        """Handovers back off when each new leader is in turn cut off from the chunk servers."""
         begun, moves = self.grid.clock.seconds(), []
         while self.grid.clock.seconds() - begun < 120:
             old = self.leader()
@@ -85,7 +85,9 @@ class Hearing(HeadsCase):
         self.assertGreater(moves[-1], MAX_HOLD_SECONDS)
 
     def test_earlier_release(self) -> None:
-        """Heads that do not know the question get no lead: nobody knows what they hear."""
+        """Leadership is not handed to heads of an earlier release, which cannot report
+        connectivity.
+        """
         old = self.leader()
         for machine in self.standbys():
             node = self.node(machine)

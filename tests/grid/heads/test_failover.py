@@ -1,4 +1,4 @@
-"""The leader dies, is cut off or stops: users see a pause, and nothing is lost or done twice."""
+"""Test leader failover: clients see a pause, and no change is lost or applied twice."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ MAX_PAUSE_SECONDS = 3.0
 
 
 class Failover(SynchronousTestCase):
-    """Under load, each once: nothing that was acknowledged is lost, or applied twice."""
+    """Leader faults under load, after which no acknowledged change is lost or applied twice."""
 
     def setUp(self) -> None:
         scenario = Scenario(chunk_servers=4, racks=2, health=0, faults=())
@@ -27,11 +27,11 @@ class Failover(SynchronousTestCase):
 
     @property
     def longest_pause_seconds(self) -> float:
-        """That a client saw in one operation."""
+        """The longest pause that any client saw in a single operation."""
         return max(one.longest_pause_seconds for one in self.campaign.actors)
 
     def suffer(self, strike: Callable[[Campaign, Machine], object], seconds: float = 3.5) -> None:
-        """Let the leader suffer it while clients work; the pause is bounded, the rest is whole."""
+        """Inject a fault into the leader under load; check the pause and the invariants."""
         self.campaign.pass_time(0.5)
         leader = self.campaign.grid.leader()
         assert leader is not None
@@ -46,19 +46,19 @@ class Failover(SynchronousTestCase):
         return [*names, *(one.name for one in campaign.actors)]
 
     def test_killed(self) -> None:
-        """The leader is killed."""
+        """The grid fails over when the leader is killed."""
         self.suffer(lambda campaign, leader: leader.kill())
 
     def test_power_loss(self) -> None:
-        """The leader loses power, with what it had not synced."""
+        """The grid fails over when the leader loses power and its unsynced writes."""
         self.suffer(lambda campaign, leader: leader.crash())
 
     def test_isolated(self) -> None:
-        """The leader is cut off from everybody, and does not know it."""
+        """The grid fails over when the leader is silently partitioned from every machine."""
         self.suffer(lambda campaign, leader: campaign.grid.network.isolate(leader.name))
 
     def test_cut_off_from_the_heads(self) -> None:
-        """The leader is cut off from the other heads, and still seen by all others."""
+        """The grid fails over when the leader is partitioned from the other heads only."""
 
         def part(campaign: Campaign, leader: Machine) -> None:
             for other in campaign.grid.heads:
@@ -68,7 +68,7 @@ class Failover(SynchronousTestCase):
         self.suffer(part)
 
     def test_not_heard(self) -> None:
-        """The leader hears, and is not heard any more."""
+        """The grid fails over when the leader can receive but not send."""
 
         def mute(campaign: Campaign, leader: Machine) -> None:
             for other in self.others(campaign, leader):
@@ -77,7 +77,7 @@ class Failover(SynchronousTestCase):
         self.suffer(mute)
 
     def test_not_hearing(self) -> None:
-        """The leader is heard, and hears nothing any more."""
+        """The grid fails over when the leader can send but not receive."""
 
         def deafen(campaign: Campaign, leader: Machine) -> None:
             for other in self.others(campaign, leader):
@@ -86,7 +86,7 @@ class Failover(SynchronousTestCase):
         self.suffer(deafen)
 
     def test_paused(self) -> None:
-        """The leader is stopped, and goes on when another one leads."""
+        """The grid fails over when the leader is paused and resumes after the election."""
 
         def pause(campaign: Campaign, leader: Machine) -> None:
             leader.pause()
@@ -95,11 +95,11 @@ class Failover(SynchronousTestCase):
         self.suffer(pause)
 
     def test_disk_failed(self) -> None:
-        """The leader's disk does not sync any more: it exits."""
+        """The grid fails over when the leader exits because an fsync failed."""
         self.suffer(lambda campaign, leader: leader.disk.fail_next("datasync", 5, times=1))
 
     def test_handed_over(self) -> None:
-        """The leader hands over in good order."""
+        """A clean shutdown of the leader hands over with a pause of less than half a second."""
 
         def stop(campaign: Campaign, leader: Machine) -> None:
             leader.stop()
@@ -108,7 +108,9 @@ class Failover(SynchronousTestCase):
         self.assertLess(self.longest_pause_seconds, 0.5)
 
     def test_one_after_the_other(self) -> None:
-        """Each leader in turn is killed, and started again when the next one leads."""
+        """The grid survives repeated failovers in which each leader is killed and then
+        restarted.
+        """
         for _ in range(4):
             self.campaign.pass_time(0.3)
             leader = self.campaign.grid.leader()
@@ -124,7 +126,7 @@ class FiveHeads(HeadsCase):
     heads = 5
 
     def test_two_killed(self) -> None:
-        """Of five heads two may go at once, the leader with them."""
+        """A grid of five heads survives losing the leader and a standby at the same time."""
         self.put("/f", b"before")
         for machine in (self.leader(), self.standbys()[0]):
             machine.kill()
@@ -136,7 +138,7 @@ class FiveHeads(HeadsCase):
 
 class FreshReads(HeadsCase):
     def linked_to(self, machine: Machine, timeout_seconds: float = 2) -> GridClient:
-        """A client that sees of the heads this one alone."""
+        """Return a client that can reach only the given head."""
         client = self.new_client("client-2", timeout_seconds=timeout_seconds)
         self.run_(client.stat("/"))
         for other in self.grid.heads:
@@ -146,12 +148,12 @@ class FreshReads(HeadsCase):
         return client
 
     def overwrite(self, old: Machine) -> None:
-        """As soon as another head leads, by a client that does not see the old one."""
+        """Overwrite /f through the next leader, using a client that cannot reach the old one."""
         self.grid.network.cut("client-1", old.name)
         self.put("/f", b"new", overwrite=True)
 
     def test_cut_off(self) -> None:
-        """A leader that was cut off answers nothing any more before another one acknowledges."""
+        """A partitioned leader stops serving reads before its successor acknowledges a write."""
         self.put("/f", b"old")
         old = self.leader()
         reader = self.linked_to(old)
@@ -173,9 +175,10 @@ class FreshReads(HeadsCase):
         self.run_(reader.close())
 
     def test_paused(self) -> None:
-        """What a stopped leader was asked it does not answer as leader when it goes on.
+        """A paused leader that resumes after an election does not answer queued reads as the
+        leader.
 
-        Whatever it looks at first, its timers or what has come.
+        This holds whether it handles its timers or its pending input first.
         """
         for data_first in (False, True):
             self.put("/f", b"old", overwrite=True)
@@ -183,7 +186,7 @@ class FreshReads(HeadsCase):
             reader = self.linked_to(old, timeout_seconds=10)
             old.pause()
             self.overwrite(old)
-            self.cut_from_heads(old)  # nobody tells it
+            self.cut_from_heads(old)  # so it cannot learn of the new leader
             reading = self.begin(reader.stat("/f"))
             self.grid.advance(0.01)
             self.assertNoResult(reading)
@@ -196,7 +199,7 @@ class FreshReads(HeadsCase):
             self.grid.advance(3)
 
     def test_old_leader_returns(self) -> None:
-        """A client that was linked to the old leader finds the new one, and what it wrote there."""
+        """A client connected to the old leader finds the new leader and reads the latest data."""
         self.put("/f", b"old")
         old = self.leader()
         reader = self.new_client("client-2")
@@ -210,7 +213,9 @@ class FreshReads(HeadsCase):
 
 class Resumed(HeadsCase):
     def test_status(self) -> None:
-        """A leader that goes on after others took over knows of none at first; `status` does."""
+        """The status names the new leader even while the resumed old leader does not know it
+        yet.
+        """
         leader = self.grid.leader()
         assert leader is not None
         leader.pause()
@@ -223,7 +228,7 @@ class Resumed(HeadsCase):
             self.grid.advance(0.05)
 
     def test_status_from_afar(self) -> None:
-        """So it does where that leader is the first one to be reached."""
+        """The status names the new leader even if the resumed old leader is the first to reply."""
         leader = self.grid.leader()
         assert leader is not None
         leader.pause()

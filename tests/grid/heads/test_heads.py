@@ -1,4 +1,4 @@
-"""Heads that are few, wiped, far behind or follow no more; and the work that goes on meanwhile."""
+"""Test lost quorums, wiped, damaged and lagging heads, and work in flight during a failover."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ from tests.grid.multi_head_case import HeadsCase
 
 class MajorityLost(HeadsCase):
     def test_two_of_three(self) -> None:
-        """Changes fail in time and clearly, what is open can be read; one returns, all goes on."""
+        """Without a quorum, requests time out with a clear error and open files stay readable.
+
+        Service resumes when one head returns.
+        """
         data = content(3 * CHUNK)
         self.put("/f", data)
         hurried = self.new_client("client-2", timeout_seconds=4)
@@ -56,13 +59,15 @@ class MajorityLost(HeadsCase):
         self.grid.wait(dead[0].start())
         self.run_(hurried.mkdir("/b"))
         self.assertEqual(self.read("/f"), data)
-        # What was refused was not done; what was in doubt is there once or not at all.
+        # The refused change was not applied; the one in doubt was applied at most once.
         self.assertLessEqual({"/b", "/f"}, set(self.names(self.leader())))
         self.assertLessEqual(set(self.names(self.leader())), {"/a", "/b", "/f"})
         self.run_(hurried.close())
 
     def test_change_in_flight(self) -> None:
-        """A change that only the leader's log holds is told as unknown, never as failed."""
+        """A change that is only in the leader's log raises OutcomeUnknown, not a definite
+        failure.
+        """
         hurried = self.new_client("client-2", timeout_seconds=3)
         self.run_(hurried.mkdir("/a"))
         for machine in self.standbys():
@@ -75,7 +80,7 @@ class MajorityLost(HeadsCase):
         self.run_(hurried.close())
 
     def test_power_loss_of_all(self) -> None:
-        """What was acknowledged outlives the loss of power of all machines in the midst of work."""
+        """Acknowledged changes survive a power loss on all machines under load."""
         done = []
         for round_ in range(3):
             making = [self.begin(self.client.mkdir(f"/{round_}-{number}")) for number in range(30)]
@@ -99,8 +104,9 @@ class Wiped(HeadsCase):
         self.grid.wait(machine.start())
 
     def test_one(self) -> None:
-        """A head with an empty disk is another one: it gets a vote once it has caught up, and
-        neither stands nor votes before (R2)."""
+        """A wiped head is a new incarnation that cannot vote or stand until it has caught up
+        (R2).
+        """
         self.put("/f", content(1000))
         machine = self.standbys()[0]
         before = self.node(machine)._election.me
@@ -126,7 +132,7 @@ class Wiped(HeadsCase):
         self.assertEqual(self.read("/f"), content(1000))
 
     def test_leader(self) -> None:
-        """So is a leader that loses its disk."""
+        """A leader that loses its disk rejoins as a new incarnation and catches up."""
         self.put("/f", b"x")
         machine = self.leader()
         self.wipe(machine)
@@ -136,7 +142,7 @@ class Wiped(HeadsCase):
         self.assertEqual(self.names(machine), ["/f", "/g"])
 
     def test_two_at_once(self) -> None:
-        """Heads that lost their disks together make no empty grid, alone or with the third (R1)."""
+        """Two wiped heads never form an empty grid, alone or with the surviving head (R1)."""
         self.put("/f", content(1000))
         third = self.leader()
         wiped = self.standbys()
@@ -156,13 +162,15 @@ class Wiped(HeadsCase):
 
 class Damaged(HeadsCase):
     def test_state_of_the_leader(self) -> None:
-        """Where SQLite finds its state damaged a head ends, and another one leads; it does not
-        start with that state again, but does as a new one."""
+        """A leader whose SQLite database is corrupt stops, and another head takes over.
+
+        The head refuses to restart with that database, but can rejoin after being wiped.
+        """
         self.put("/f", b"kept")
         damaged = self.leader()
         malformed = sqlite3.DatabaseError("database disk image is malformed")
         with mock.patch.object(self.node(damaged)._namespace, "stat", side_effect=malformed):
-            self.assertEqual(self.run_(self.client.stat("/f")).size, 4)  # a pause, and no error
+            self.assertEqual(self.run_(self.client.stat("/f")).size, 4)  # a pause, but no error
         self.assertIsNone(damaged.node)
         self.assertNotEqual(self.leader(), damaged)
         with self.assertRaises(IntegrityError) as refused:
@@ -173,7 +181,7 @@ class Damaged(HeadsCase):
         self.until(lambda: self.node(damaged).voters == 3)
 
     def test_found_by_itself(self) -> None:
-        """So it is where the damage lies in what only the leader looks at."""
+        """A leader also stops if one of its background tasks finds the database corrupt."""
         damaged = self.leader()
         malformed = sqlite3.DatabaseError("database disk image is malformed")
         with mock.patch.object(self.node(damaged)._namespace, "purge_due", side_effect=malformed):
@@ -181,8 +189,9 @@ class Damaged(HeadsCase):
         self.assertIsNone(damaged.node)
 
     def test_found_in_repair(self) -> None:
-        """A leader that cannot order copies, as it cannot read what they are of, leaves that to
-        another one."""
+        """A leader that finds its database corrupt during repair stops, and its successor
+        repairs.
+        """
         self.put("/f", content(1000))
         damaged, holder = self.leader(), self.grid.machine(self.holders("/f")[0])
         malformed = sqlite3.DatabaseError("database disk image is malformed")
@@ -193,7 +202,7 @@ class Damaged(HeadsCase):
         self.until_healthy()
 
     def test_hangs(self) -> None:
-        """A standby whose process is stopped is down, though its connections look well."""
+        """A paused standby is reported as down, although its connections are still open."""
         standby = self.standbys()[0]
         standby.pause()
         self.grid.advance(10)
@@ -209,7 +218,7 @@ class OldOrders(HeadsCase):
     settings = {"collection_grace_seconds": 1, "trash_seconds": 0}
 
     def test_refused(self) -> None:
-        """What a former leader orders of a chunk server is not obeyed (R13)."""
+        """A chunk server rejects commands from a former leader (R13)."""
         self.put("/f", content(1000))
         old = self.leader()
         chunk = self.manifest("/f").chunks[0].chunk
@@ -218,7 +227,7 @@ class OldOrders(HeadsCase):
         order = roster.order(roster[holder])
         self.cut_from_heads(old)
         self.until_another_leads(old)
-        self.grid.advance(2)  # its heartbeats raise the fence
+        self.grid.advance(2)  # the new leader's heartbeats raise the fence
         link = roster[holder].link
         assert link is not None
         for request in (
@@ -231,13 +240,15 @@ class OldOrders(HeadsCase):
         self.assertIn(chunk.id.hex(), self.stored_chunks(self.grid.machine(holder)))
 
     def test_stopped_while_collecting(self) -> None:
-        """A leader that was stopped as it was to remove chunks removes nothing when it goes on."""
+        """A leader paused just before garbage collection deletes nothing when it resumes
+        deposed.
+        """
         self.put("/f", content(1000))
         self.run_(self.client.remove("/f"))
         old = self.leader()
         self.grid.advance(0.9)
         old.pause()
-        with mock.patch.object(GarbageCollector, "tick"):  # so that nobody else collects
+        with mock.patch.object(GarbageCollector, "tick"):  # so that no other head collects
             new = self.until_another_leads(old)
         new.pause()
         stored = self.all_stored()
@@ -251,7 +262,7 @@ class OldOrders(HeadsCase):
 
 class MidWork(HeadsCase):
     def test_uploads(self) -> None:
-        """Uploads that are under way when the leader dies end well."""
+        """Uploads that are in flight when the leader dies succeed."""
         data = [content(20 * CHUNK, seed) for seed in range(3)]
         uploads = [
             self.begin(self.client.write_bytes(f"/f{number}", one))
@@ -267,13 +278,13 @@ class MidWork(HeadsCase):
         self.until_healthy(30)
 
     def test_repair(self) -> None:
-        """A repair that is under way when the leader dies is finished by the next."""
+        """A repair that is in progress when the leader dies is finished by the next leader."""
         for number in range(20):
             self.put(f"/f{number}", content(CHUNK, number))
         self.grid.machine("chunk-1").kill()
         for machine in self.grid.chunk_servers[1:]:
             for other in self.grid.chunk_servers[1:]:
-                if other is not machine:  # slow enough to be caught at it
+                if other is not machine:  # slow enough to interrupt
                     weather = self.grid.network.weather(machine.name, other.name)
                     weather.bytes_per_second = 1e6
         self.until(lambda: self.status().chunks.repairing > 0, 20)
@@ -286,7 +297,7 @@ class MidWork(HeadsCase):
             self.assertEqual(self.read(f"/f{number}"), content(CHUNK, number))
 
     def test_far_behind(self) -> None:
-        """A head that missed thousands of changes catches up by itself, and may lead then."""
+        """A head that missed thousands of changes catches up automatically."""
         machine = self.standbys()[0]
         machine.kill()
         leadership = self.node(self.leader())._leadership
@@ -314,11 +325,11 @@ class HandingOver(HeadsCase):
         return GridClient(runtime, identity, [*self.grid.head_addresses])
 
     def test_by_an_operator(self) -> None:
-        """It takes less than 200 ms, and loses nothing that was under way."""
+        """A handover takes less than 200 ms and loses no change that is in flight."""
         operator = self.operator()
         self.run_(operator.stat("/"))
         for target in [one.name for one in self.standbys()]:
-            self.grid.advance(2)  # a head that just got a vote, or gave one, does not stand at once
+            self.grid.advance(2)  # a head that has just voted or become a voter cannot stand yet
             making = [self.begin(self.client.mkdir(f"/{target}-{n}")) for n in range(20)]
             begun = self.grid.clock.seconds()
             request = HandOver(head=target)
@@ -334,7 +345,7 @@ class HandingOver(HeadsCase):
         self.run_(operator.close())
 
     def test_not_possible(self) -> None:
-        """A head that is away, or unknown, is refused, and all stays as it is."""
+        """A handover to a dead or unknown head is refused, and the leader stays."""
         operator = self.operator()
         leader, away = self.leader(), self.standbys()[0]
         away.kill()
@@ -347,14 +358,14 @@ class HandingOver(HeadsCase):
         self.run_(operator.close())
 
     def test_not_by_a_client(self) -> None:
-        """Handing over is for operators."""
+        """Only an operator can request a handover."""
         with self.assertRaises(NotPermitted):
             self.run_(self.client.access.session.call(HandOver(head="head-2"), Done))
 
 
 class AnyHead(HeadsCase):
     def ask(self, machine: Machine) -> head_pb2.Status:
-        """The status, of this very head."""
+        """Request the status from the given head only."""
         runtime, identity = self.grid.client_runtime("client-2")
         client = GridClient(runtime, identity, [machine.settings.address], timeout_seconds=5)
         status = self.run_(client.access.session.call(head_pb2.GetStatus(), head_pb2.Status))
@@ -362,9 +373,9 @@ class AnyHead(HeadsCase):
         return status
 
     def test_status(self) -> None:
-        """Every head tells the state of the grid, as the leader sees it."""
+        """Every head returns the leader's view of the grid's status."""
         self.put("/f", b"x")
-        self.grid.advance(1)  # until the last head to join has heard who leads
+        self.grid.advance(1)  # until the last head to join knows the leader
         leader = self.leader()
         for machine in self.grid.heads:
             status = self.ask(machine)
@@ -376,7 +387,7 @@ class AnyHead(HeadsCase):
             self.assertEqual((status.leader, status.files), (leader.name, 1))
 
     def test_without_a_leader(self) -> None:
-        """Without a leader it says so."""
+        """A head's status warns when there is no leader."""
         last, *others = self.grid.heads
         for machine in others:
             machine.kill()

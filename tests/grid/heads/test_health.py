@@ -1,4 +1,4 @@
-"""Heads under the eyes of the health nodes, in a whole simulated grid."""
+"""Test how health nodes monitor the heads of a simulated grid."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ class HealthCase(GridCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(4)  # judges that just started are patient
+        self.grid.advance(4)  # newly started health nodes have a grace period
 
     def tearDown(self) -> None:
         for machine in self.grid.heads:
             if machine.node is not None:
                 machine.mend_disk()
-        self.grid.advance(1)  # what waited for a disk holds locks until then
+        self.grid.advance(1)  # let blocked disk operations release their locks
         super().tearDown()
 
     def leader(self) -> Machine:
@@ -50,7 +50,7 @@ class HealthCase(GridCase):
         return [verdict for machine in living for verdict in self.verdicts(machine)]
 
     def goes_on(self, path: str) -> float:
-        """Make a folder; how long that took."""
+        """Create a folder, and return the seconds that it took."""
         begun = self.grid.clock.seconds()
         self.run_(self.client.mkdir(path))
         return self.grid.clock.seconds() - begun
@@ -61,7 +61,7 @@ class HealthCase(GridCase):
 
 class Useless(HealthCase):
     def test_hanging_disk(self) -> None:
-        """A leader whose disk hangs is deposed within seconds, and work goes on under another."""
+        """A leader whose disk hangs is deposed within seconds, and another head takes over."""
         old = self.leader()
         old.hang_disk()
         self.assertLess(self.goes_on("/a"), 6)
@@ -73,13 +73,15 @@ class Useless(HealthCase):
             self.assertIn("has been pending", verdict.evidence[0].text)
 
     def test_calm(self) -> None:
-        """Where all is well nothing happens, however long."""
+        """A healthy grid gets no verdicts and keeps its leader."""
         old = self.leader()
         self.grid.advance(30)
         self.assertEqual((self.leader(), self.all_verdicts()), (old, []))
 
     def test_leader_is_asked_most(self) -> None:
-        """Nothing hangs on a quick answer of those that only follow."""
+        """Health nodes probe the leader more often than the standbys, whose replies are less
+        urgent.
+        """
         asked: Counter[str] = Counter()
         for machine in self.grid.heads:
             assert isinstance(machine.node, Head)
@@ -100,7 +102,7 @@ class Useless(HealthCase):
         self.patch(verdicts, "_probed", counted)
 
     def test_mended(self) -> None:
-        """A head whose disk answers again is a standby as before, and may lead again."""
+        """A head whose disk recovers becomes a standby again and can take part in a failover."""
         old = self.leader()
         old.hang_disk()
         self.goes_on("/a")
@@ -113,7 +115,7 @@ class Useless(HealthCase):
         self.assertLess(self.goes_on("/b"), 6)
 
     def test_commits_nothing(self) -> None:
-        """A leader that holds its lease and gets no entry through to the others is deposed."""
+        """A leader that holds its lease but cannot replicate log entries is deposed."""
         old = self.leader()
         assert isinstance(old.node, Head)
         for machine in self.grid.heads:
@@ -130,7 +132,7 @@ class Useless(HealthCase):
         self.grid.wait(writing)
 
     def deafen(self, machine: Machine) -> None:
-        """Take no entry of any leader, as where big packets are lost; the election is small."""
+        """Make a head reject log entries but still vote, as if only large packets were lost."""
         assert isinstance(machine.node, Head)
         methods = dict(machine.node.methods)
         methods.pop("append_entries")
@@ -144,7 +146,7 @@ class Useless(HealthCase):
 
 class Silent(HealthCase):
     def test_paused(self) -> None:
-        """A leader that is stopped is followed by another, and is a standby when it goes on."""
+        """A paused leader is replaced, and becomes a standby when it resumes."""
         old = self.leader()
         old.pause()
         self.assertLess(self.goes_on("/a"), 4)
@@ -156,7 +158,7 @@ class Silent(HealthCase):
         self.assertEqual({head.role for head in self.status().heads}, {"leader", "standby"})
 
     def test_lost_probes(self) -> None:
-        """One lost probe moves nobody, again and again."""
+        """Isolated lost probes never depose the leader, even if they recur."""
         old = self.leader()
         for _ in range(20):
             for machine in self.grid.health_nodes:
@@ -168,14 +170,14 @@ class Silent(HealthCase):
         self.assertEqual((self.leader(), self.all_verdicts()), (old, []))
 
     def test_minority(self) -> None:
-        """One of three health nodes that is cut off from the leader moves nobody."""
+        """The leader stays if only one of three health nodes cannot reach it."""
         old = self.leader()
         self.grid.network.cut("health-1", old.name)
         self.grid.advance(20)
         self.assertEqual((self.leader(), self.all_verdicts()), (old, []))
 
     def test_majority(self) -> None:
-        """Two of three that are cut off from the leader depose it: so it is promised, once."""
+        """The leader is deposed if two of three health nodes cannot reach it."""
         old = self.leader()
         self.grid.network.cut("health-1", old.name)
         self.grid.network.cut("health-2", old.name)
@@ -184,7 +186,7 @@ class Silent(HealthCase):
         self.assertLess(self.goes_on("/a"), 1)
 
     def test_cut_off_health_nodes(self) -> None:
-        """Health nodes that reach no head move nobody when they are back."""
+        """Health nodes that were cut off from all heads depose no leader when they reconnect."""
         old = self.leader()
         for machine in self.grid.health_nodes:
             for head in self.grid.heads:
@@ -198,7 +200,7 @@ class Silent(HealthCase):
         self.assertEqual(self.roles(), ["coordinator", "member", "member"])
 
     def test_paused_judges(self) -> None:
-        """Health nodes that were stopped themselves hold that against nobody (R18)."""
+        """Health nodes that were paused do not blame the leader for the gap (R18)."""
         old = self.leader()
         for machine in self.grid.health_nodes:
             machine.pause()
@@ -211,7 +213,7 @@ class Silent(HealthCase):
 
 class Damping(HealthCase):
     def test_flapping(self) -> None:
-        """Whoever leads seems dead to all health nodes; still the lead moves only now and then."""
+        """Leader changes are rate limited, even if every leader looks dead to all health nodes."""
         for machine in self.grid.health_nodes:
             for head in self.grid.heads:
                 self.grid.network.weather(head.name, machine.name).latency_seconds = 0.001
@@ -225,14 +227,14 @@ class Damping(HealthCase):
                         self.grid.network.cut(machine.name, head.name)
             self.grid.advance(0.5)
             epochs.add(self.status().epoch)
-        # Each of the three once in ten seconds, at most.
+        # Each of the three heads is deposed at most once in ten seconds.
         self.assertLessEqual(len(epochs), 7)
         self.assertLess(self.goes_on("/a"), 6)
 
 
 class HealthNodesFail(HealthCase):
     def test_one_dead(self) -> None:
-        """With one health node dead the others do as before."""
+        """Two health nodes still depose a hung leader after the third has died."""
         self.coordinator().kill()
         self.grid.advance(3)
         self.assertEqual(self.roles(), ["coordinator", "down", "member"])
@@ -242,7 +244,7 @@ class HealthNodesFail(HealthCase):
         self.assertNotEqual(self.leader(), old)
 
     def test_all_dead(self) -> None:
-        """Without health nodes the grid goes on, and fails over by lease."""
+        """Without health nodes the grid keeps working, and fails over when the lease expires."""
         for machine in self.grid.health_nodes:
             machine.kill()
         self.assertLess(self.goes_on("/a"), 1)
@@ -251,20 +253,23 @@ class HealthNodesFail(HealthCase):
         self.assertEqual(self.roles(), ["down"] * 3)
 
     def test_two_dead(self) -> None:
-        """One of three alone is no majority, and says nothing. A leader whose disk hangs gives way
-        all the same, as soon as others have what it cannot write."""
+        """One of three health nodes is no quorum and issues no verdict.
+
+        A leader whose disk hangs still steps down once the standbys have entries that it cannot
+        write.
+        """
         for machine in self.grid.health_nodes[1:]:
             machine.kill()
         old = self.leader()
         old.hang_disk()
-        self.grid.advance(10)  # nobody has asked it for anything
+        self.grid.advance(10)  # the leader is idle so far
         self.assertEqual(self.leader(), old)
         self.assertLess(self.goes_on("/a"), 8)
         self.assertNotEqual(self.leader(), old)
         self.assertEqual(self.all_verdicts(), [])
 
     def test_coordinator_dies_in_time(self) -> None:
-        """A coordinator that dies before its verdict is replaced by one that gives it."""
+        """If the coordinator dies before issuing a verdict, its successor issues the verdict."""
         old = self.leader()
         old.hang_disk()
         writing = self.begin(self.client.mkdir("/a"))
@@ -275,7 +280,7 @@ class HealthNodesFail(HealthCase):
         self.grid.wait(writing)
 
     def test_restart(self) -> None:
-        """A health node that comes back knows what it kept, and takes part again."""
+        """A restarted health node keeps its stored verdicts and rejoins."""
         self.leader().hang_disk()
         self.goes_on("/a")
         machine = self.grid.health_nodes[0]
@@ -288,7 +293,7 @@ class HealthNodesFail(HealthCase):
         self.assertEqual(self.roles(), ["coordinator", "member", "member"])
 
     def test_wiped(self) -> None:
-        """One that lost its disk takes part again, and learns the last verdict from the others."""
+        """A wiped health node rejoins and learns the last verdict from the others."""
         self.leader().hang_disk()
         self.goes_on("/a")
         machine = self.coordinator()
@@ -311,7 +316,7 @@ class Told(HealthCase):
         return list(self.run_(call).events)
 
     def test_story(self) -> None:
-        """Events tell in order who coordinated, who led, and why that one was deposed."""
+        """The event log shows the coordinator, elections and verdicts in order, with evidence."""
         old = self.leader()
         old.hang_disk()
         self.goes_on("/a")
@@ -331,7 +336,7 @@ class Told(HealthCase):
         self.assertIn("has been pending", verdict["evidence"]["health-1"])
 
     def test_without_the_rollback(self) -> None:
-        """What one health node alone has kept is told by it, what all have by any."""
+        """Events are available from any surviving health node, and are marked as incomplete."""
         before = self.events()
         for machine in self.grid.health_nodes[:2]:
             machine.kill()
@@ -344,7 +349,7 @@ class Told(HealthCase):
         self.assertTrue(told["incomplete"])
 
     def test_no_leader(self) -> None:
-        """Events and health nodes are shown also while no head leads."""
+        """Events and health nodes are reported even while there is no leader."""
         for machine in self.grid.heads[:2]:
             machine.kill()
         self.grid.advance(3)
@@ -358,7 +363,9 @@ class WithoutHealth(GridCase):
     heads = 3
 
     def test_none(self) -> None:
-        """A grid without health nodes has what the heads tell, and nothing is missed."""
+        """A grid without health nodes reports the heads' events and does not mark them
+        incomplete.
+        """
         told = self.run_(self.client.events())
         self.assertEqual({one["kind"] for one in told["events"]}, {"election", "joined"})
         self.assertFalse(told["incomplete"])

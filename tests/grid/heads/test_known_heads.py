@@ -1,4 +1,4 @@
-"""A grid that began with one head: no configuration lists the heads that were added later."""
+"""Test a grid that started with one head, so that no configuration lists the later heads."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class GrownGrid(RestoreCase):
         self.assertEqual(self.names(self.grid.head), ["/f"])
 
     def test_wiped_first_head_refuses_to_create(self):
-        """R1: with --create it would make a second, empty namespace."""
+        """A wiped first head refuses --create, which would start a second, empty namespace (R1)."""
         self.grow()
         self.grid.head.kill()
         self.grid.head.disk.wipe()
@@ -113,7 +113,7 @@ class GrownGrid(RestoreCase):
     def test_restored_grid_regains_its_heads(self):
         self.restore_first_head()
         self.assertEqual(self.condition(), "yellow")
-        self.assertEqual(self.grid.head.known_heads.addresses, [])  # a trial restore dials none
+        self.assertEqual(self.grid.head.known_heads.addresses, [])  # a trial restore dials no head
         for machine in self.grid.heads[1:]:
             self.grid.wait(machine.start())
         self.until_voters(3)
