@@ -1,4 +1,4 @@
-"""What may stand at the cursor."""
+"""Tests for shell completion."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ NAMES = {"/": ["photos/", "plan b"], "/photos": ["cat.jpg", "odd\nname"]}
 
 
 def listed(grid: str, folder: str, start: str) -> list[str]:
-    """A grid; another one, which --grid names, has nothing."""
+    """List a fake grid. Any grid named by ``--grid`` is empty."""
     return [name for name in NAMES[folder] if name.startswith(start) and not grid]
 
 
 class Messages(SynchronousTestCase):
     def test_messages(self) -> None:
-        """What is sent and read by hand is what protobuf makes of it."""
+        """The hand-written encoder and decoder agree with protobuf."""
         request = wire.call(wire.LIST, wire.list_request("/é", complete.before("b")), 1.0)
         frames = wire.framed(wire.hello("filegrid://grid-1/operator/ann")) + wire.framed(request)
         sent = [*FrameDecoder(Plane.CONTROL).feed(frames)]
@@ -56,8 +56,8 @@ class Messages(SynchronousTestCase):
         fault = wire.first(away, wire.FAULT)
         self.assertEqual(wire.first(fault, wire.LEADER), b"h:1")
 
-    def test_marked(self) -> None:
-        """The grid is asked, also where an editor has begun its configuration with a mark."""
+    def test_byte_order_mark(self) -> None:
+        """Completion works if the configuration file starts with a byte order mark."""
         config = pki_fixtures.folder() / "marked.toml"
         config.write_text(
             f'\ufeff[grid]\nid = "{pki_fixtures.GRID_ID}"\nheads = ["h:1"]\n'
@@ -75,7 +75,7 @@ class Complete(SynchronousTestCase):
         return complete.complete(split(line)[0], COMMANDS, listed)
 
     def test_words(self) -> None:
-        """Commands, those below others, options and their values."""
+        """Commands, subcommands, options and option values are completed."""
         for line, wanted in {
             "filegrid sy": ["sync"],
             "filegrid --timeout 3 sy": ["sync"],
@@ -89,7 +89,7 @@ class Complete(SynchronousTestCase):
             self.assertEqual(self.found(line), (False, wanted), line)
 
     def test_paths(self) -> None:
-        """In the grid, here, or both, by what the command takes there."""
+        """Grid paths, local paths or both are completed, depending on the argument."""
         for line, wanted in {
             "filegrid ls ": (False, ["/"]),
             "filegrid ls /": (False, ["/photos/", "/plan b"]),

@@ -1,4 +1,4 @@
-"""The command's face: exit codes, one line for an error, options in any place."""
+"""Tests for the command's entry point: exit codes, one-line errors and shared options."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class RunTest(SynchronousTestCase):
         self.patch(Commands, "get_command", lambda _, ctx, name: {"do": made}.get(name))
 
     def result(self, *arguments: str) -> tuple[int, str, str]:
-        """Exit code, standard output and standard error."""
+        """Run a command, and return its exit code, standard output and standard error."""
         out, err = io.StringIO(), io.StringIO()
         with redirect_stdout(out), redirect_stderr(err):
             code = run(list(arguments))
@@ -41,7 +41,7 @@ class RunTest(SynchronousTestCase):
 
 
 class ErrorTests(RunTest):
-    """How a command ends."""
+    """Exit codes and error output."""
 
     def fails(self, error: BaseException) -> tuple[int, str, str]:
         def function() -> None:
@@ -51,7 +51,7 @@ class ErrorTests(RunTest):
         return self.result("do")
 
     def test_grid_errors(self) -> None:
-        """An error of the grid is one line, with its own exit code."""
+        """A GridError is printed as one line and determines the exit code."""
         self.assertEqual(
             self.fails(NoSuchPath("nothing has this path", "/a\nb", advice="look")),
             (3, "", "filegrid: /a b: nothing has this path; look\n"),
@@ -59,7 +59,7 @@ class ErrorTests(RunTest):
         self.assertEqual(self.fails(OutcomeUnknown("who knows"))[0], 9)
 
     def test_local_errors(self) -> None:
-        """Errors of local files have the exit codes of the like on the grid."""
+        """Local file errors have the same exit codes as the equivalent grid errors."""
         error = FileNotFoundError(2, "No such file or directory", "here.bin")
         expected = (3, "", "filegrid: here.bin: No such file or directory\n")
         self.assertEqual(self.fails(error), expected)
@@ -70,16 +70,16 @@ class ErrorTests(RunTest):
         self.assertEqual(self.fails(nowhere)[0], 1)
 
     def test_interrupted(self) -> None:
-        """Ctrl-C is no news to whoever pressed it."""
+        """Ctrl-C exits with 130 and prints no message."""
         code, out, err = self.fails(KeyboardInterrupt())
         self.assertEqual((code, out, err.strip()), (130, "", ""))
 
-    def test_bugs_are_loud(self) -> None:
-        """What is no operating fault keeps its traceback."""
+    def test_unexpected_exception(self) -> None:
+        """An unexpected exception propagates with its traceback."""
         self.assertRaises(ZeroDivisionError, self.fails, ZeroDivisionError())
 
     def test_usage(self) -> None:
-        """Wrong usage is one line and exit code 2."""
+        """A usage error is one line, with exit code 2."""
         self.command(lambda: None)
         code, out, err = self.result("do", "--nonsense")
         self.assertEqual((code, out, err.count("\n")), (2, "", 1))
@@ -89,7 +89,7 @@ class ErrorTests(RunTest):
         self.assertEqual(self.result()[0], 2)
 
     def test_exit_codes(self) -> None:
-        """Exit codes come from the error's class; anything else is 1."""
+        """The exit code comes from the error's class, and defaults to 1."""
         self.assertEqual(exit_code(NoSpace("full")), 8)
         self.assertEqual(exit_code(GridError("?")), 1)
         self.assertEqual(exit_code(OSError(5, "Input/output error")), 1)
@@ -97,7 +97,7 @@ class ErrorTests(RunTest):
 
 
 class SharedOptionTests(RunTest):
-    """--grid and --timeout."""
+    """The ``--grid`` and ``--timeout`` options."""
 
     def said(self, *arguments: str) -> Invocation:
         seen: list[Invocation] = []
@@ -110,16 +110,16 @@ class SharedOptionTests(RunTest):
         self.assertEqual(self.result(*arguments), (0, "", ""))
         return seen[0]
 
-    def test_before_and_behind(self) -> None:
-        """They stand before the command or among its options."""
+    def test_before_or_after_the_command(self) -> None:
+        """Shared options are accepted before or after the command name."""
         expected = Invocation(grid="a.toml", timeout_seconds=2.0)
         self.assertEqual(self.said("--grid", "a.toml", "--timeout", "2", "do"), expected)
         self.assertEqual(self.said("do", "--timeout=2", "--grid=a.toml"), expected)
         self.assertEqual(self.said("--grid=a.toml", "do", "--timeout", "2"), expected)
         self.assertEqual(self.said("do"), Invocation())
 
-    def test_bounds_all_waiting(self) -> None:
-        """What goes on by itself is not waited for any longer than was said."""
+    def test_timeout_limits_polling(self) -> None:
+        """``--timeout`` also limits the wait for a background operation."""
         grid = mock.Mock(status=lambda: {"heads": [], "upgrade": {"unable": []}})
         self.patch(heads, "open_grid", lambda: nullcontext(grid))
         self.patch(heads, "POLL_SECONDS", 0.01)
@@ -128,26 +128,26 @@ class SharedOptionTests(RunTest):
 
 
 class NodesTests(SynchronousTestCase):
-    """The commands that run a grid, without one."""
+    """The commands that manage a local grid, tested without starting nodes."""
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp()).resolve()
 
     def invoke(self, *arguments: str) -> tuple[int, str]:
-        """Exit code and what was printed on either stream."""
+        """Run a command, and return its exit code and combined output."""
         out = io.StringIO()
         with redirect_stdout(out), redirect_stderr(out):
             code = run([*arguments, "--home", str(self.folder)])
         return code, out.getvalue()
 
     def test_settings(self) -> None:
-        """--set takes section.key=value; the value may hold anything."""
+        """``--set`` takes section.key=value, and the value may contain any text."""
         self.assertEqual(nodes.parse_settings(("a.b=c=d", "e.f=")), {"a.b": "c=d", "e.f": ""})
         for wrong in ("a.b", "ab=c", "=1"):
             self.assertRaises(InvalidRequest, nodes.parse_settings, (wrong,))
 
     def test_refused_before_anything_is_made(self) -> None:
-        """What `up` cannot do it refuses with exit code 2, and makes nothing."""
+        """``up`` rejects invalid flags with exit code 2 and creates nothing."""
         for flags in (
             ["--heads", "2"],
             ["--health", "2"],
@@ -161,14 +161,14 @@ class NodesTests(SynchronousTestCase):
         self.assertIn("--set: grid.replicaton", self.invoke("up", "--set", "grid.replicaton=3")[1])
 
     def test_no_home(self) -> None:
-        """A folder that is no grid's home is named."""
+        """A folder that is not a grid's home is named in the error."""
         for arguments in (["down"], ["start", "chunk-1"], ["stop", "chunk-1"], ["kill", "chunk-1"]):
             code, said = self.invoke(*arguments)
             self.assertEqual(code, 3)
             self.assertIn(f"{self.folder}: this folder is not the home of a grid", said)
 
     def test_nodes_that_do_not_run(self) -> None:
-        """Stopping what does not run is done already; a node that is not there is an error."""
+        """Stopping a stopped node succeeds, but naming an unknown node is an error."""
         (self.folder / "run").mkdir(parents=True)
         save_home(self.folder, Home(shape=Shape(), ports={"head-1": 1, "chunk-1": 2}))
         for verb in ("stop", "kill"):
@@ -177,7 +177,7 @@ class NodesTests(SynchronousTestCase):
         self.assertEqual(self.invoke("down"), (0, ""))
 
     def test_up(self) -> None:
-        """`up` makes, starts, waits and reports; a second one starts without making."""
+        """``up`` creates and starts a grid and reports on it; a second ``up`` only starts it."""
         started: list[tuple[str, ...]] = []
         self.patch(local_grid.LocalGrid, "start", lambda _, *names: started.append(names))
         self.patch(local_grid.LocalGrid, "wait_ready", lambda _, why: None)
@@ -196,7 +196,7 @@ class NodesTests(SynchronousTestCase):
         self.assertEqual(self.invoke("up", "--chunk-servers", "3")[0], 2)
 
     def test_quoted(self) -> None:
-        """What `up` tells people to type is right as it stands, also where the home has a space."""
+        """The export line that ``up`` prints is quoted for the shell."""
         self.folder = self.folder.with_name("a grid's home")
         self.patch(local_grid.LocalGrid, "start", lambda _, *names: None)
         self.patch(local_grid.LocalGrid, "wait_ready", lambda _, why: None)
@@ -208,7 +208,7 @@ class NodesTests(SynchronousTestCase):
 
 
 class TerminalTests(SynchronousTestCase):
-    """What is printed where not every letter can be."""
+    """Output to a terminal whose encoding lacks some characters."""
 
     def printed(self, program: str) -> bytes:
         main = "from filegrid.cli.common import output; import click; output.escape_unencodable(); "
@@ -220,20 +220,20 @@ class TerminalTests(SynchronousTestCase):
         ).stdout
 
     def test_names(self) -> None:
-        """Letters that the terminal does not have are escaped."""
+        """Characters that the terminal cannot encode are escaped."""
         self.assertEqual(self.printed("click.echo('\u65e5\xe9')"), b"\\u65e5\xe9\n")
 
     def test_json(self) -> None:
-        """In JSON as JSON has it."""
+        """JSON output uses JSON's escapes, so it stays valid."""
         document = json.loads(self.printed("output.print_json(['\u65e5\xe9'])"))
         self.assertEqual(document, ["\u65e5\xe9"])
 
 
 class LazyTests(SynchronousTestCase):
-    """What the commands import before they are called."""
+    """Lazy imports in the command line."""
 
     def test_help_is_light(self) -> None:
-        """The command line comes up without the reactor, which takes longer than all else."""
+        """``--help`` does not import the reactor or other slow modules."""
         program = "import sys, filegrid.cli.main as m; m.run(['up', '--help']); print(*sys.modules)"
         done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True)
         self.assertIn("Start a local grid", done.stdout)

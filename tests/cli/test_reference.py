@@ -1,7 +1,7 @@
-"""The reference is as the code has it: settings, commands, and the JSON that they print.
+"""Check that the reference matches the code's settings, commands and JSON output.
 
-Run with FILEGRID_WRITE_REFERENCE=1 this writes docs/reference.md instead, and what shells complete
-by, as ``make reference``.
+With FILEGRID_WRITE_REFERENCE=1, as set by ``make reference``, this test rewrites docs/reference.md
+and the shell completion data.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ _NAMES = {str: "string", int: "integer", float: "number", bool: "boolean"}
 
 
 def shape(value: Any) -> Shape:
-    """What a document looks like: its keys, and what kinds of values they have."""
+    """Return the shape of a JSON value: its keys and the types of their values."""
     if isinstance(value, dict):
         return {key: shape(one) for key, one in value.items()}
     if isinstance(value, list):
@@ -50,7 +50,7 @@ def shape(value: Any) -> Shape:
 
 
 def merged(shapes: list[Shape]) -> Shape:
-    """One that all of these have, of several entries of a list."""
+    """Return the union of several shapes, such as those of a list's entries."""
     first, *others = shapes
     for other in others:
         if isinstance(first, dict) and isinstance(other, dict):
@@ -62,13 +62,13 @@ def merged(shapes: list[Shape]) -> Shape:
             first = [merged([*first, *other])] if first or other else []
         elif isinstance(first, set) and isinstance(other, set):
             first = first | other
-        elif isinstance(first, set):  # null, or something larger
+        elif isinstance(first, set):  # prefer an object or list to null
             first = other
     return first
 
 
 def drawn(found: Shape, indent: str = "") -> str:
-    """As lines of JSON with the kinds in the places of the values."""
+    """Format a shape as JSON, with type names in place of values."""
     deeper = indent + "  "
     if isinstance(found, dict):
         if not found:
@@ -86,12 +86,12 @@ class Reference(CommandCase):
     health = 3
 
     def printed(self, command: str) -> Shape:
-        """The exit code says how the grid is, which is of no interest here."""
+        """Return the shape of a command's JSON output, ignoring its exit code."""
         _, out, _ = self.result(*command.split(), "--json")
         return shape(json.loads(out))
 
     def shapes(self) -> dict[str, Shape]:
-        """What each command prints of a small grid: while all is well, and when little is."""
+        """Return each command's output shape, merged from a healthy and a degraded grid."""
         self.do("mkdir", "/photos")
         local = self.local("cat.jpg", b"cat")
         for name in ("cat", "dog"):
@@ -109,7 +109,7 @@ class Reference(CommandCase):
         return {**shapes, "digest cat.jpg": shape(digest)}
 
     def test_reference(self) -> None:
-        """docs/reference.md says what the code does; `make reference` writes it anew."""
+        """docs/reference.md is up to date; `make reference` regenerates it."""
         pieces = [reference(), _OPENING]
         for command, found in self.shapes().items():
             pieces.append(f"### {command} --json\n\n```\n{drawn(found)}\n```\n")

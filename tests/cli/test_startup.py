@@ -1,4 +1,4 @@
-"""What `filegrid ls` does without, so that its answer is there at once."""
+"""Tests that `filegrid ls` starts quickly by avoiding slow imports."""
 
 from __future__ import annotations
 
@@ -35,12 +35,14 @@ HEAVY = (
     *("blake3", "cryptography", "dataclasses", "google.protobuf", "json", "pathlib", "twisted"),
     *("filegrid.client", "filegrid.model", "filegrid.config.schema"),
 )
-"""Each takes milliseconds to load; Python itself and ssl are most of what is left."""
+"""Modules that take milliseconds to import. Python itself and ssl account for most of the remaining
+time.
+"""
 
 
 class Startup(HeadCase):
     async def test_ls(self) -> None:
-        """Names come page by page, without any module that they do not need."""
+        """``ls`` prints a listing of several pages without importing any slow module."""
 
         def answer(request: Message) -> Listing:
             assert isinstance(request, List)
@@ -58,10 +60,10 @@ class Startup(HeadCase):
 
 
 class Copies(SynchronousTestCase):
-    """What is said twice, so that the place where it belongs need not be loaded."""
+    """Constants that are duplicated to avoid importing the modules that define them."""
 
-    def test_numbers(self) -> None:
-        """Fields and limits of the protocol."""
+    def test_protocol_constants(self) -> None:
+        """The duplicated field numbers and limits match the originals."""
         self.assertEqual((STAT, NODE), (Call.STAT_FIELD_NUMBER, Reply.NODE_FIELD_NUMBER))
         self.assertEqual(rpc.BLOCK_BYTES, model.BLOCK_BYTES)
         self.assertEqual(rpc.MAX_CHUNK_BYTES, client.MAX_CHUNK_BYTES)
@@ -70,7 +72,7 @@ class Copies(SynchronousTestCase):
         )
 
     def test_codes(self) -> None:
-        """Each error has the code of its name."""
+        """Each error class has the code of the ErrorCode value with the same name."""
         kinds = {kind for kind in vars(errors).values() if isinstance(kind, type)}
         codes = {}
         for kind in kinds:

@@ -54,7 +54,7 @@ class KnownHeadsTests(SynchronousTestCase):
         self.assertEqual(self.load().addresses, ["a:1"])
 
     def test_falls_back_to_the_state_folder(self):
-        self.file.mkdir()  # unlike a permission, this also stops root
+        self.file.mkdir()  # blocks writes even for root
         self.load().update(["a:1"])
         self.assertRemembered(["a:1"])
         self.assertEqual(list(self.folder.iterdir()), [self.file])

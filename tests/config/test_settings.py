@@ -1,4 +1,4 @@
-"""Settings: what files and flags may say, and how a mistake is answered."""
+"""Tests for loading settings from files and flags, and for the errors about invalid ones."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ authority = "/etc/ca.pem"
 
 
 class FolderTest(SynchronousTestCase):
-    """With a folder of its own."""
+    """Base class that provides a temporary folder."""
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp()).absolute()
@@ -47,10 +47,10 @@ class FolderTest(SynchronousTestCase):
 
 
 class LoadTests(FolderTest):
-    """What a service reads."""
+    """Loading a service's settings."""
 
     def refused(self, text: str, role: str = "head") -> str:
-        """The line with which `text`, after the required keys, is refused."""
+        """Append `text` to the required keys, and return the resulting one-line error."""
         path = self.write(HEAD + text)
         error = self.assertRaises(InvalidRequest, load, path, role)
         line = str(error)
@@ -68,21 +68,23 @@ class LoadTests(FolderTest):
         self.assertEqual(made.address, made.node.listen)
 
     def test_other_heads(self) -> None:
-        """A head knows itself among those that are named, however its machine is spelled."""
+        """A head excludes itself from the other heads under any spelling of its address."""
         for own in ("127.0.0.1:7000", "localhost:7000", "[::1]:7000"):
             text = HEAD.replace("heads = [", f'heads = ["{own}", "localhost:7001", "b:7000", ')
             others = load(self.write(text), "head").other_heads
             self.assertEqual([*map(str, others)], ["localhost:7001", "b:7000"])
 
     def test_relative_paths(self) -> None:
-        """Relative paths start from the file's folder, absolute ones stay."""
+        """Relative paths are resolved against the file's folder, and absolute paths are kept."""
         made = load(self.write(HEAD), "head")
         self.assertEqual(made.node.data, self.folder / "data")
         self.assertEqual(made.tls.certificate, self.folder / "certificates" / "head-1.pem")
         self.assertEqual(made.tls.authority, Path("/etc/ca.pem"))
 
     def test_lists_of_paths(self) -> None:
-        """So do those of a list; on a command line they stand with commas between them."""
+        """Paths in a list are resolved like single paths, and are comma-separated on the command
+        line.
+        """
         text = HEAD.replace("heads =", 'disks = ["d2", "/mnt/d3"]\nheads =')
         made = load(self.write(text), "chunk")
         self.assertEqual(made.node.disks, (self.folder / "d2", Path("/mnt/d3")))
@@ -90,78 +92,80 @@ class LoadTests(FolderTest):
         self.assertEqual(made.node.disks, (Path("/mnt/d2"), Path("/mnt/d3")))
 
     def test_overrides_win(self) -> None:
-        """What the command line says wins over the file, and its paths start from here."""
+        """The command line overrides the file, and its paths are relative to the working
+        directory.
+        """
         path = self.write(HEAD + "[grid]\nreplication = 2\n")
         made = load(path, "head", {"grid.replication": "4", "node.data": "there"})
         self.assertEqual(made.grid.replication, 4)
         self.assertEqual(made.node.data, Path.cwd() / "there")
 
-    def test_whole_numbers_serve_as_numbers(self) -> None:
-        """A key that takes any number takes a whole one."""
+    def test_integer_accepted_as_float(self) -> None:
+        """A float setting accepts an integer."""
         made = load(self.write(HEAD + "[election]\nlease_seconds = 2\n"), "head")
         self.assertEqual(made.election.lease_seconds, 2.0)
         self.assertIsInstance(made.election.lease_seconds, float)
 
     def test_unknown_key(self) -> None:
-        """A misspelt key is named, with the one that was meant."""
+        """The error for a misspelled key suggests the correct one."""
         self.assertEqual(
             self.refused("[grid]\nreplicaton = 3\n"),
             "grid.replicaton: unknown setting; did you mean grid.replication?",
         )
 
     def test_key_in_wrong_section(self) -> None:
-        """A key in another's section is answered with where it belongs."""
+        """The error for a key in the wrong section suggests the right section."""
         self.assertEqual(
             self.refused("[grid]\nlease_seconds = 3\n"),
             "grid.lease_seconds: unknown setting; did you mean election.lease_seconds?",
         )
 
     def test_unknown_section(self) -> None:
-        """A section that nobody reads is refused, also when it is empty."""
+        """An unknown section is rejected, even if it is empty."""
         self.assertEqual(self.refused("[gird]\n"), "gird: unknown section")
 
     def test_key_of_another_role(self) -> None:
-        """A head's file has no chunk server's keys."""
+        """A chunk server's setting is rejected in a head's file."""
         self.assertEqual(
             self.refused("[scrub]\ndays = 3\n"),
             "scrub.days: this setting does not apply to a head node; remove it",
         )
 
     def test_out_of_range(self) -> None:
-        """A number out of range is told with the range."""
+        """The error for a number out of range states the range."""
         self.assertEqual(
             self.refused("[grid]\nreplication = 0\n"),
             "grid.replication: invalid value 0; expected an integer from 1 to 16",
         )
 
     def test_wrong_types(self) -> None:
-        """A text, a truth value, a fraction or not-a-number is no whole number."""
+        """An integer setting rejects other types, and a float setting rejects infinity."""
         for value in ('"3"', "true", "2.5", "nan", "[3]"):
             self.assertIn("; expected a", self.refused(f"[grid]\nreplication = {value}\n"))
         self.assertIn("inf", self.refused("[election]\nlease_seconds = inf\n").lower())
 
     def test_chunk_bytes(self) -> None:
-        """Chunks consist of whole blocks of 64 KiB."""
+        """The chunk size must be a multiple of the 64 KiB block size."""
         self.assertIn(
             "a multiple of 65536 from 65536 to 1073741824",
             self.refused("[grid]\nchunk_bytes = 100000\n"),
         )
 
-    def test_order_of_silences(self) -> None:
-        """A server that is dead before it is suspect makes no sense."""
+    def test_order_of_timeouts(self) -> None:
+        """A server may not be declared dead before it becomes suspect."""
         self.assertIn(
             "not shorter than the heartbeat timeout", self.refused("[chunk]\ndead_seconds = 1.0\n")
         )
 
     def test_lost_probe(self) -> None:
-        """A silence in which no probe could be lost is too short."""
+        """The silence timeout must be long enough to tolerate a lost probe."""
         text = HEAD.replace("heads =", 'health = ["health-1=h:1"]\nheads =')
         path = self.write(text + "[health]\nsilent_seconds = 0.3\n")
         error = self.assertRaises(InvalidRequest, load, path, "health")
         self.assertIn("health.silent_seconds: with a probe every 0.2 s", str(error))
 
     def test_health_nodes(self) -> None:
-        """Health nodes are NAME=HOST:PORT, an odd number of them."""
+        """Health nodes are an odd number of distinct NAME=HOST:PORT entries."""
 
         def said(peers: str) -> Settings:
             return load(self.write(HEAD), "head", {"node.health": peers})
@@ -176,14 +180,16 @@ class LoadTests(FolderTest):
         self.assertIn("expected a list of NAME=HOST:PORT", str(error))
 
     def test_no_home(self) -> None:
-        """In a container whose user has no name nobody's home is asked for, or known."""
+        """An unknown home folder, as in some containers, is skipped in the search and is an error
+        in a ``~`` path.
+        """
         self.patch(os.path, "expanduser", lambda path: path)
         self.assertRaises(NoSuchPath, find_client_config, None, {})
         error = self.assertRaises(InvalidRequest, find_client_config, "~/grid.toml", {})
         self.assertIn("~/grid.toml: cannot determine the user's home folder; set HOME", str(error))
 
     def test_encodings(self) -> None:
-        """The mark that some editors put before UTF-8 is nothing; other encodings are named."""
+        """A UTF-8 byte order mark is ignored, and the error for another encoding names it."""
         path = self.folder / "node.toml"
         text = HEAD.replace("head-1.pem", "Jörg.pem").replace("\n", "\r\n")
         path.write_bytes(text.encode("utf-8-sig"))
@@ -203,7 +209,7 @@ class LoadTests(FolderTest):
             self.assertTrue(str(error).startswith(f"{path}: {said}"), str(error))
 
     def test_bare_v6_addresses(self) -> None:
-        """The end of an IPv6 address is not taken for a port."""
+        """The last group of a bare IPv6 address is not mistaken for a port."""
         for text in ("2001:db8::1", "::1", "fd00::1:1", "::"):
             error = self.assertRaises(InvalidRequest, Address.parse, text)
             self.assertIn(f"write an IPv6 address as [{text}]:PORT", str(error))
@@ -215,7 +221,7 @@ class LoadTests(FolderTest):
         self.assertEqual(Address.parse("[::1]:1"), Address("::1", 1))
 
     def test_addresses(self) -> None:
-        """Addresses are HOST:PORT; a server on all addresses says which one others use."""
+        """Addresses must be HOST:PORT, and listening on all interfaces requires node.advertise."""
         text = HEAD.replace('listen = "127.0.0.1:7000"', 'listen = "here"')
         error = self.assertRaises(InvalidRequest, load, self.write(text), "head")
         self.assertIn('node.listen: invalid value "here"; expected HOST:PORT', str(error))
@@ -226,7 +232,7 @@ class LoadTests(FolderTest):
         self.assertEqual(said.address, Address("h1.example", 7000))
 
     def test_missing(self) -> None:
-        """A required key that is not there is named."""
+        """The error for a missing required key names it."""
         path = self.write(HEAD.replace('name = "head-1"', ""))
         error = self.assertRaises(InvalidRequest, load, path, "head")
         self.assertIn(
@@ -234,21 +240,21 @@ class LoadTests(FolderTest):
         )
 
     def test_not_toml(self) -> None:
-        """A file that is not TOML, or has keys outside of sections, is refused in a line."""
+        """Invalid TOML, a key outside any section and a missing file are all rejected."""
         self.assertRaises(InvalidRequest, load, self.write("a = = b"), "head")
         error = self.assertRaises(InvalidRequest, load, self.write("a = 1"), "head")
         self.assertIn("this key is not in a section", str(error))
         self.assertRaises(NoSuchPath, load, self.folder / "none.toml", "head")
 
     def test_few_and_documented(self) -> None:
-        """There are fewer than 50 settings in all, each with a line of help."""
+        """There are fewer than 50 settings, and each has help text."""
         every = [*keys(Settings), *keys(ClientConfig)]
         self.assertLess(len(every), 50)
         for key in every:
             self.assertGreater(len(key.rule.help), 10, key.dotted)
 
     def test_samples(self) -> None:
-        """Each sample under tap/ loads, has every key of its role, and gives the defaults."""
+        """Each sample in tap/ loads, lists every key of its role and shows the default values."""
         for role in ("head", "chunk", "health", "gateway"):
             path = TAP / f"{role}.toml"
             made = load(path, role)
@@ -271,7 +277,7 @@ class OptionsTests(FolderTest):
     """The command line of a service."""
 
     def test_flags(self) -> None:
-        """Each key is a flag that wins over the file, beside the service's own flags."""
+        """Each key has a flag that overrides the file, alongside the service's own flags."""
         options = Head()
         arguments = ["--config", str(self.write(HEAD)), "--grid-replication", "2", "--create"]
         options.parseOptions(arguments)
@@ -279,14 +285,14 @@ class OptionsTests(FolderTest):
         self.assertTrue(options["create"])
 
     def test_without_file(self) -> None:
-        """The command line can say it all."""
+        """A service can be configured by flags alone."""
         options = Head()
         flags = ["--node-name=h", "--node-data=d", "--node-listen=[::1]:7", "--node-heads=a:1,b:2"]
         options.parseOptions([*flags, "--tls-certificate=c", "--tls-authority=a"])
         self.assertEqual(options.settings().node.heads, (Address("a", 1), Address("b", 2)))
 
     def test_wrong_flag(self) -> None:
-        """A flag's error says that the command line has it, in one line."""
+        """The error for an invalid flag names the command line as the source."""
         options = Head()
         options.parseOptions(["--config", str(self.write(HEAD)), "--grid-replication", "many"])
         error = self.assertRaises(InvalidRequest, options.settings)
@@ -306,10 +312,10 @@ class OptionsTests(FolderTest):
 
 
 class ClientConfigTests(FolderTest):
-    """grid.toml, and where it is looked for."""
+    """Loading and locating grid.toml."""
 
     def test_round_trip(self) -> None:
-        """What the writer wrote is what a client reads."""
+        """A client configuration loads with the values that were written."""
         text = write_toml(
             {
                 "grid": {"id": "g-1", "heads": ["a:1", "[::1]:2"], "chunk_bytes": 65536},
@@ -323,13 +329,15 @@ class ClientConfigTests(FolderTest):
         self.assertEqual(made.client.timeout_seconds, 30.0)
 
     def test_no_heads(self) -> None:
-        """A client without heads has nobody to ask."""
+        """An empty list of heads is rejected."""
         text = '[grid]\nid = "g"\nheads = []\n[tls]\ncertificate = "c"\nauthority = "a"\n'
         error = self.assertRaises(InvalidRequest, load_client, self.write(text))
         self.assertIn("grid.heads: no heads are listed", str(error))
 
-    def test_order(self) -> None:
-        """What was said comes first, then FILEGRID_GRID, ./grid.toml and the home folder."""
+    def test_search_order(self) -> None:
+        """The search order is the explicit path, FILEGRID_GRID, ./grid.toml, then the home
+        folder.
+        """
         home = self.folder / "home"
         (home / ".config" / "filegrid").mkdir(parents=True)
         environ = {"HOME": str(home)}
@@ -347,8 +355,8 @@ class ClientConfigTests(FolderTest):
         said = str(self.write("", "said.toml"))
         self.assertEqual(find_client_config(said, environ), self.folder / "said.toml")
 
-    def test_said_and_missing(self) -> None:
-        """A file that was named and is not there is an error; no other is taken for it."""
+    def test_explicit_file_is_missing(self) -> None:
+        """If an explicitly named file is missing, there is no fallback to another file."""
         missing = str(self.folder / "none.toml")
         self.assertRaises(NoSuchPath, find_client_config, missing, {})
         self.assertRaises(NoSuchPath, find_client_config, None, {"FILEGRID_GRID": missing})
@@ -368,7 +376,7 @@ class WriterTests(SynchronousTestCase):
         )
     )
     def test_any_value(self, table: dict[str, str | int | float | list[str]]) -> None:
-        """Any text, number or list of texts is read back as it was written."""
+        """Any string, number or list of strings survives a round trip."""
         with tempfile.TemporaryDirectory() as folder:
             path = Path(folder) / "a.toml"
             path.write_bytes(write_toml({"section": table}).encode())
@@ -384,7 +392,9 @@ class Aliases(FolderTest):
             self.assertEqual(load(file, "head", {name: "9"}).repair.restraint_seconds, 9)
 
     def test_both_names_are_rejected(self):
-        """Neither value is silently ignored."""
+        """Setting both a key and its alias is an error, so that neither value is silently
+        ignored.
+        """
         file = self.write(HEAD + "[repair]\ndelay_seconds = 7\nrestraint_seconds = 8\n")
         error = self.assertRaises(InvalidRequest, load, file, "head")
         self.assertIn("repair.delay_seconds", error.subject)

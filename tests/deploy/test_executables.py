@@ -1,4 +1,4 @@
-"""Commands that are written down for later name what will be there then."""
+"""Tests that generated units and scripts refer to executables by stable paths."""
 
 from __future__ import annotations
 
@@ -19,11 +19,13 @@ FILE = "/usr/local/bin/filegrid"
 
 class OneFile(SynchronousTestCase):
     def test_environment(self) -> None:
-        """In an environment of Python each program is a file."""
+        """In a Python environment, twistd is the script next to the interpreter."""
         self.assertEqual(twistd(), [str(Path(sys.executable).with_name("twistd"))])
 
     def test_one_file(self) -> None:
-        """One file is all programs; where it unpacked itself is not named anywhere."""
+        """The stand-alone executable is referred to by its own path, not by its temporary unpack
+        folder.
+        """
         with (
             patch.object(sys, "frozen", True, create=True),  # as PyInstaller sets it
             patch.dict(os.environ, FILEGRID_FILE=FILE),
@@ -36,7 +38,7 @@ class OneFile(SynchronousTestCase):
 
 
 class Quoting(SynchronousTestCase):
-    """Paths in a generated unit stay paths."""
+    """Escaping of paths in a generated systemd unit."""
 
     def settings(self, folder: str) -> dict[str, str]:
         lines = unit(Path(folder, "head.toml"), "ada").split("\n")

@@ -1,4 +1,4 @@
-"""The nodes of a grid on one machine as processes; small scripts stand in for twistd."""
+"""Tests for managing the processes of a local grid, with small scripts in place of twistd."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ with open("arguments", "a") as file:
 
 
 class GridTest(SynchronousTestCase):
-    """A home without certificates: no process here is a node."""
+    """Base class with a home that has no certificates, since no real node is started."""
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp()).resolve()
@@ -52,7 +52,7 @@ class GridTest(SynchronousTestCase):
         return LocalGrid(self.folder, [sys.executable, "-S", "-c", script])
 
     def process(self, *arguments: str, script: str = "") -> subprocess.Popen[bytes]:
-        """A process that prints a line once it is set up, and then waits."""
+        """Start a process that prints a line once it is set up, and then sleeps."""
         command = f"{script}\nprint(flush=True)\nimport time\ntime.sleep(60)"
         process = subprocess.Popen(
             [sys.executable, "-S", "-c", command, *arguments], stdout=subprocess.PIPE
@@ -64,7 +64,7 @@ class GridTest(SynchronousTestCase):
         return process
 
     def node(self, name: str, script: str = "") -> subprocess.Popen[bytes]:
-        """A process that looks as if it ran the node `name`."""
+        """Start a process that appears to be the node `name`."""
         file = self.folder / "run" / f"{name}.pid"
         process = self.process("--pidfile", str(file), script=script)
         file.write_text(str(process.pid))
@@ -72,23 +72,23 @@ class GridTest(SynchronousTestCase):
 
 
 class ProcessTests(GridTest):
-    """Which process is a node's."""
+    """Identifying a node's process."""
 
     def test_running(self) -> None:
-        """A node whose process is there runs."""
+        """A node is running if its process exists."""
         process = self.node("chunk-1")
         self.assertEqual(self.grid().pid("chunk-1"), process.pid)
         self.assertEqual(self.grid().running(), ["chunk-1"])
 
     def test_same_home_by_another_path(self) -> None:
-        """A home that is reached through a link is the same home."""
+        """Nodes are found when the home is reached through a symbolic link."""
         process = self.node("chunk-1")
         link = self.folder.with_name(self.folder.name + "-link")
         link.symlink_to(self.folder)
         self.assertEqual(LocalGrid(link).pid("chunk-1"), process.pid)
 
-    def test_number_given_to_another(self) -> None:
-        """A process that has a node's old number is never touched."""
+    def test_reused_pid(self) -> None:
+        """An unrelated process that has reused a node's PID is never signalled."""
         stranger = self.process("--pidfile", "/elsewhere/run/chunk-1.pid")
         (self.folder / "run" / "chunk-1.pid").write_text(str(stranger.pid))
         grid = self.grid()
@@ -99,22 +99,24 @@ class ProcessTests(GridTest):
         self.assertIsNone(stranger.poll())
 
     def test_damaged_pid_file(self) -> None:
-        """A pid file without a number, or with that of nobody, means that the node is down."""
+        """A PID file that is malformed or names no process means that the node is down."""
         for text in ("", "many", "999999999"):
             (self.folder / "run" / "chunk-1.pid").write_text(text)
             self.assertIsNone(self.grid().pid("chunk-1"))
 
     def test_unknown_node(self) -> None:
-        """A node that the grid does not have is answered with the one that was meant."""
+        """The error for an unknown node suggests the closest name."""
         error = self.assertRaises(InvalidRequest, self.grid().kill, "chunk1")
         self.assertIn("did you mean chunk-1?", str(error))
 
 
 class StopTests(GridTest):
-    """Ending processes."""
+    """Stopping nodes."""
 
     def test_stop(self) -> None:
-        """SIGTERM ends a node, also one that was paused; its pid file goes with it."""
+        """``stop`` terminates a node with SIGTERM, even a suspended one, and removes its PID
+        file.
+        """
         process = self.node("chunk-1")
         os.kill(process.pid, signal.SIGSTOP)
         self.grid().stop("chunk-1")
@@ -122,8 +124,8 @@ class StopTests(GridTest):
         self.assertFalse((self.folder / "run" / "chunk-1.pid").exists())
         self.grid().stop("chunk-1")
 
-    def test_stubborn(self) -> None:
-        """A node that does not end in time is an error, and `kill` ends it."""
+    def test_ignores_sigterm(self) -> None:
+        """``stop`` times out if a node ignores SIGTERM, and ``kill`` then ends the node."""
         process = self.node("chunk-1", "import signal; signal.signal(signal.SIGTERM, lambda *_: 0)")
         stop = self.grid().stop
         error = self.assertRaises(DeadlineExceeded, stop, "chunk-1", timeout_seconds=0.1)
@@ -132,7 +134,7 @@ class StopTests(GridTest):
         self.assertEqual(process.wait(), -signal.SIGKILL)
 
     def test_down(self) -> None:
-        """`down` ends every node, and a second one finds nothing to do."""
+        """``down`` stops every node and is idempotent."""
         processes = [self.node(name) for name in SHAPE.nodes()]
         self.grid().down()
         self.assertEqual([p.wait() for p in processes], [-signal.SIGTERM] * 3)
@@ -140,13 +142,13 @@ class StopTests(GridTest):
 
 
 class StartTests(GridTest):
-    """Starting, and what is said where it fails."""
+    """Starting nodes and reporting failed starts."""
 
     def arguments(self) -> list[str]:
         return (self.folder / "run" / "arguments").read_text().splitlines()
 
     def test_printed_reason(self) -> None:
-        """What the service printed is the reason, not what twistd says about it."""
+        """The error quotes the service's own message, not twistd's."""
         grid = self.grid(FAILS)
         (self.folder / "log" / "chunk-1.log").write_text("an old story\n")
         error = self.assertRaises(Unavailable, grid.start, "chunk-1")
@@ -154,21 +156,21 @@ class StartTests(GridTest):
             str(error),
             "chunk-1: did not start: 127.0.0.1:7: cannot listen here; change node.listen",
         )
-        self.assertIn(error, grid.failures())  # also where the grid does without it
+        self.assertIn(error, grid.failures())  # even if the grid can run without this node
 
     def test_logged_reason(self) -> None:
-        """Where nothing was printed, the reason is in the log of this start."""
+        """If the service printed nothing, the reason comes from the log lines of this start."""
         (self.folder / "log" / "chunk-1.log").write_text("filegrid-chunk: an old story\n")
         error = self.assertRaises(Unavailable, self.grid(LOGS).start, "chunk-1")
         self.assertIn("did not start: disk: no space", str(error))
 
     def test_silent(self) -> None:
-        """A start that fails without a word names the log."""
+        """If a start fails without any message, the error names the log file."""
         error = self.assertRaises(Unavailable, self.grid("raise SystemExit(1)").start, "chunk-1")
         self.assertIn(f"no error message was logged; see {self.folder}/log/chunk-1.log", str(error))
 
     def test_arguments(self) -> None:
-        """A node gets its pid file, log and settings; one that runs is left alone."""
+        """A node is started with its PID file, log and settings, and a running node is skipped."""
         self.node("chunk-2")
         self.grid(RECORDS).start("chunk-1", "chunk-2")
         home = self.folder
@@ -184,7 +186,7 @@ class StartTests(GridTest):
         return [line.endswith(" --create") for line in self.arguments()]
 
     def test_creates_once(self) -> None:
-        """The first head makes the namespace until the grid was once ready, then never (R1)."""
+        """The first head gets ``--create`` only until the grid has been ready once (R1)."""
         grid = self.grid(RECORDS)
         grid.start("head-1")
         grid.wait_ready(lambda: None)
@@ -193,14 +195,16 @@ class StartTests(GridTest):
         self.assertTrue(grid.home.created)
 
     def test_creates_after_failure(self) -> None:
-        """A first start that failed is repeated as the first, whatever it left behind."""
+        """After a failed first start, ``--create`` is passed again even if files were left
+        behind.
+        """
         self.assertRaises(Unavailable, self.grid("raise SystemExit(1)").start, "head-1")
         (self.folder / "nodes" / "head-1" / "log").mkdir(parents=True)
         self.grid(RECORDS).start("head-1")
         self.assertEqual(self.creates(), [True])
 
     def test_chunk_server_without_folder(self) -> None:
-        """A chunk server makes its data folder where it is gone, and only there."""
+        """A chunk server gets ``--create`` only if its data folder is missing."""
         grid = self.grid(RECORDS)
         grid.start("chunk-1")
         (self.folder / "nodes" / "chunk-1" / "chunks").mkdir(parents=True)
@@ -209,10 +213,10 @@ class StartTests(GridTest):
 
 
 class ReadyTests(GridTest):
-    """Waiting until the grid takes writes."""
+    """Waiting until the grid accepts writes."""
 
     def test_ready(self) -> None:
-        """It waits for as long as there is a reason to."""
+        """``wait_ready`` polls until the check reports no problem."""
         for name in SHAPE.nodes():
             self.node(name)
         answers = ["no head", None]
@@ -220,14 +224,14 @@ class ReadyTests(GridTest):
         self.assertEqual(answers, [])
 
     def test_died(self) -> None:
-        """A node that ended meanwhile is an error with its last words."""
+        """If a node has exited, the error quotes its last log message."""
         log = self.folder / "log" / "head-1.log"
         log.write_text("[filegrid.start#critical] filegrid-head: the folder is of another grid\n")
         error = self.assertRaises(Unavailable, self.grid().wait_ready, lambda: "no head")
         self.assertEqual(str(error), "head-1: did not start: the folder is of another grid")
 
-    def test_patience_ends(self) -> None:
-        """After the time that was given, the last reason is the error."""
+    def test_timeout(self) -> None:
+        """The timeout error gives the last reason why the grid was not ready."""
         for name in SHAPE.nodes():
             self.node(name)
         wait = self.grid().wait_ready

@@ -1,4 +1,4 @@
-"""The folder of a grid on one machine."""
+"""Tests for the home folder of a local grid."""
 
 from __future__ import annotations
 
@@ -40,10 +40,12 @@ class HomeTest(SynchronousTestCase):
 
 
 class MakeTests(HomeTest):
-    """What make_home leaves in the folder."""
+    """The files that ``make_home`` creates."""
 
     def test_configurations(self) -> None:
-        """Each node's file loads, with its own port, rack and certificate, and the settings."""
+        """Each node's configuration loads, with its own port, rack and certificate and the shared
+        settings.
+        """
         make_home(self.folder, SHAPE)
         head = load(self.folder / "etc" / "head-1.toml", "head")
         self.assertEqual(head.grid.chunk_bytes, 65536)
@@ -71,7 +73,7 @@ class MakeTests(HomeTest):
             self.assertEqual((identity.role, identity.grid_id), (role, made.grid.id))
 
     def test_layout(self) -> None:
-        """The folder holds what its description says, and home.json says what was made."""
+        """The home has the documented layout, and home.json records what was created."""
         made = make_home(self.folder, SHAPE)
         self.assertEqual(
             sorted(path.name for path in self.folder.iterdir()),
@@ -91,8 +93,9 @@ class MakeTests(HomeTest):
         self.assertFalse(made.created)
 
     def test_gateways(self) -> None:
-        """Gateways come and go; those that stay keep their ports. Their certificates name the
-        hosts by which programs call them."""
+        """Gateways keep their ports when the count changes, and their certificates name the local
+        host.
+        """
         make_home(self.folder, SHAPE)
         set_gateway_count(self.folder, 2)
         self.assertEqual(load_home(self.folder).gateways, {"gateway-1": 7105, "gateway-2": 7106})
@@ -112,7 +115,7 @@ class MakeTests(HomeTest):
         self.assertTrue(made.tls.certificate.exists() and made.tls.authority.exists())
 
     def test_occupied(self) -> None:
-        """A folder that holds anything is left alone."""
+        """A folder that is not empty is rejected and left unchanged."""
         self.folder.mkdir(parents=True)
         (self.folder / "thesis.txt").touch()
         error = self.assertRaises(AlreadyExists, make_home, self.folder, SHAPE)
@@ -120,14 +123,14 @@ class MakeTests(HomeTest):
         self.assertEqual([path.name for path in self.folder.iterdir()], ["thesis.txt"])
 
     def test_interrupted(self) -> None:
-        """What an interrupted run left behind is no obstacle."""
+        """Files left by an interrupted run are cleaned up."""
         (self.folder / ".making" / "ca").mkdir(parents=True)
         (self.folder / ".making" / "ca" / "ca.key").touch()
         make_home(self.folder, SHAPE)
         self.assertFalse((self.folder / ".making").exists())
 
     def test_refused_before_anything_is_made(self) -> None:
-        """A shape that cannot be is refused while the folder does not exist yet."""
+        """An invalid shape is rejected before the folder is created."""
         for shape in (
             Shape(heads=2),
             Shape(heads=0),
@@ -143,7 +146,7 @@ class MakeTests(HomeTest):
             self.assertFalse(self.folder.exists())
 
     def test_taken_port(self) -> None:
-        """A port that is taken is found before anything is made, so that another can be given."""
+        """A port in use is detected before anything is created, so the user can choose another."""
         with socket.socket() as taken:
             taken.bind(("127.0.0.1", 0))
             taken.listen()
@@ -155,24 +158,26 @@ class MakeTests(HomeTest):
 
 
 class SameTests(HomeTest):
-    """Flags of `up` on a grid that exists."""
+    """Flags of `up` for an existing grid."""
 
     home = Home(shape=SHAPE, ports={})
 
     def test_one_chunk_server(self) -> None:
-        """It could never take a write that has to be on two; who says otherwise is obeyed."""
+        """With one chunk server, min_replicas defaults to 1 so that writes can succeed; an explicit
+        value is kept.
+        """
         self.assertEqual(Shape(chunk_servers=1).settings, {"grid.min_replicas": "1"})
         self.assertEqual(Shape(chunk_servers=2).settings, {})
         said = {"grid.min_replicas": "2"}
         self.assertEqual(Shape(chunk_servers=1, settings={**said}).settings, said)
 
     def test_same_or_left_out(self) -> None:
-        """Flags that are left out, or say the same again, are fine."""
+        """Flags may be omitted or repeat the original values."""
         check_same(self.home, {"heads": None, "racks": None}, {})
         check_same(self.home, {"heads": 1, "base_port": 7100}, {"scrub.days": "7"})
 
     def test_contradiction(self) -> None:
-        """A flag that says something else is refused with what the grid was created with."""
+        """A conflicting flag is rejected, and the error gives the original value."""
         error = self.assertRaises(InvalidRequest, check_same, self.home, {"chunk_servers": 5}, {})
         self.assertIn("--chunk-servers 5: this grid was created with 4", str(error))
         for settings in ({"scrub.days": "8"}, {"grid.replication": "2"}):
@@ -180,15 +185,17 @@ class SameTests(HomeTest):
 
 
 class LoadTests(HomeTest):
-    """home.json."""
+    """Loading home.json."""
 
     def test_no_home(self) -> None:
-        """A folder without home.json is no grid."""
+        """A folder without home.json raises NoSuchPath and suggests `filegrid up`."""
         error = self.assertRaises(NoSuchPath, load_home, self.folder)
         self.assertIn("filegrid up", str(error))
 
     def test_newer(self) -> None:
-        """A format of a newer release is refused by name (R24)."""
+        """A newer format raises UnsupportedVersion (R24), and malformed JSON raises
+        InvalidRequest.
+        """
         self.folder.mkdir(parents=True)
         save_home(self.folder, Home(shape=SHAPE, ports={}))
         file = self.folder / "home.json"

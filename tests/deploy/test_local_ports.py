@@ -1,4 +1,4 @@
-"""Ports for the nodes of a grid on one machine."""
+"""Tests for choosing the ports of a local grid."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ class FreePorts(SynchronousTestCase):
         self.addCleanup(self.release)
 
     def release(self) -> None:
-        """As the end of the process does."""
+        """Release the reserved ports, as process exit would."""
         while self.held:
             self.held.pop().close()
 
     def test_range(self) -> None:
-        """Ports are different, and not of those that outgoing connections get."""
+        """The ports are distinct, unprivileged and below the ephemeral range."""
         ports = free_ports(20)
         self.assertEqual(len(set(ports)), 20)
         self.assertTrue(all(1024 < port < 32768 for port in ports))
 
     def test_held(self) -> None:
-        """Another grid that is made meanwhile gets other ports; the nodes can listen on theirs."""
+        """Reserved ports are not handed out again, but nodes can still listen on them."""
         ports = free_ports(2)
         self.patch(local_ports, "_PORTS", [*ports, *free_ports(1)])
         self.held.pop().close()
@@ -44,7 +44,7 @@ class FreePorts(SynchronousTestCase):
                 listener.listen()
 
     def test_stopped_nodes(self) -> None:
-        """A gateway never gets the port of a node, or of a gateway, that does not run just now."""
+        """A new gateway never gets the port of a stopped node or gateway."""
         self.patch(local_ports, "_PORTS", sorted(free_ports(4)))
         self.release()
         folder = Path(self.mktemp()).absolute()

@@ -1,4 +1,4 @@
-"""What an earlier grid leaves to a new one."""
+"""Tests for carrying the data of a previous grid over to a new home."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class FurtherDisks(SynchronousTestCase):
             """)
 
     def leave(self) -> Path:
-        """The one further folder of the new home."""
+        """Copy the chunks to the new home, and return the folder created for the extra disk."""
         old = PreviousHome(
             folder=self.top / "old",
             grid_id="g",
@@ -54,12 +54,12 @@ class FurtherDisks(SynchronousTestCase):
         self.assertEqual((further / "chunks" / "aa" / "1").read_bytes(), b"sealed")
         return further
 
-    def test_beside(self) -> None:
-        """A disk's chunks are linked into a folder beside it."""
+    def test_next_to_the_disk(self) -> None:
+        """An extra disk's chunks are linked into a new folder next to it."""
         self.assertEqual(self.leave().parent, self.top)
 
     def test_own_folder_lost(self) -> None:
-        """A further disk is never used as it is, also where the server's own folder is lost."""
+        """An extra disk is never used in place, even if the server's main folder is lost."""
         old = PreviousHome(folder=self.top / "old", grid_id="g", home=None, chunk_servers={})
         old.copy_chunks(self.top / "new")
         settings = load(self.top / "new" / "etc" / "chunk-1.toml", "chunk")
@@ -67,7 +67,7 @@ class FurtherDisks(SynchronousTestCase):
         self.assertEqual([one.parent for one in old.made], [self.top])
 
     def test_unreadable(self) -> None:
-        """What a dying disk cannot read is left out; others have replicas of it."""
+        """Unreadable files on a failing disk are skipped, since other servers have replicas."""
         (self.disk / "segments").mkdir()
         for name in ("1", "2"):
             (self.disk / "segments" / name).write_bytes(b"small chunks")
@@ -82,7 +82,9 @@ class FurtherDisks(SynchronousTestCase):
         self.assertEqual([one.name for one in (self.leave() / "segments").iterdir()], ["2"])
 
     def test_mounted(self) -> None:
-        """Where nothing can be made beside a disk it is within; and is no part of the next one."""
+        """If the disk's parent is not writable, the new folder goes inside the disk, and later
+        copies exclude it.
+        """
         self.patch(os, "access", lambda path, mode: Path(path) != self.top)
         self.assertEqual(self.leave().parent, self.disk)
         (self.top / "new").rename(self.top / "first")
@@ -95,7 +97,9 @@ class FurtherDisks(SynchronousTestCase):
 
 class Choice(SynchronousTestCase):
     def test_newest(self) -> None:
-        """A later epoch is newer than a longer log of an earlier one: nobody had followed that."""
+        """A later epoch is newer than a longer log from an earlier epoch, whose extra entries were
+        never committed.
+        """
         cut_off = BackupHeader(lineage=1, epoch=1, index=8)
         followed = BackupHeader(lineage=1, epoch=2, index=5)
         self.assertGreater(recency(followed), recency(cut_off))

@@ -1,4 +1,4 @@
-"""Which of several heads a lost grid's names are taken from."""
+"""Tests for choosing the surviving head from which a lost grid's metadata is recovered."""
 
 from __future__ import annotations
 
@@ -22,8 +22,10 @@ from tests.head.entries import Driver, publication
 
 
 class Survivors(SynchronousTestCase):
-    def test_short_files(self) -> None:
-        """Two know the same names, and the log of the first has lost a short file."""
+    def test_inline_data_from_intact_log(self) -> None:
+        """Of two equally recent heads, inline data is recovered from the one whose log is
+        intact.
+        """
         driver, disk, top = Driver(), RealDisk(), Path(self.mktemp())
         self.addCleanup(driver.database.close)
         driver.does(raise_level=journal.RaiseLevel(level=LATEST))

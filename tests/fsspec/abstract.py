@@ -1,4 +1,4 @@
-"""fsspec's own tests of file systems; :mod:`tests.fsspec.test_abstract` has pytest run them."""
+"""fsspec's conformance tests, which :mod:`tests.fsspec.test_abstract` runs with pytest."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A test case with a file system of fsspec over a simulated grid."""
+"""A test case with an fsspec file system on a simulated grid."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.client.blocking import BlockingCase
 class FileSystemCase(BlockingCase):
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # the heads agree on their features
         config = Path(self.mktemp())
         config.touch()
         self.patch(filesystem, "connected", lambda config, timeout_seconds: self.blocking)

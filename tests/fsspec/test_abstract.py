@@ -1,4 +1,4 @@
-"""A grid does all that fsspec asks of a file system."""
+"""Run fsspec's conformance tests against a grid."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.fsspec import abstract
 from tests.fsspec.case import FileSystemCase
 
 USUAL = "not glob_edge_cases"
-"""Those are a hundred tests of how fsspec itself reads patterns, and take most of the time."""
+"""Skips about a hundred tests of fsspec's own glob handling, which would take most of the time."""
 
 
 class Abstract(FileSystemCase):
@@ -19,7 +19,7 @@ class Abstract(FileSystemCase):
     settings = {"replication": 1, "min_replicas": 1}
 
     def test_all(self) -> None:
-        """Copies, downloads and uploads of files, folders and patterns, and files made once."""
+        """fsspec's tests of copy, get, put, open and pipe pass."""
         fs = self.fs
 
         class Plugin:

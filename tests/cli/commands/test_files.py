@@ -1,4 +1,4 @@
-"""The commands for files, over a simulated grid."""
+"""Tests for the file commands on a simulated grid."""
 
 from __future__ import annotations
 
@@ -21,14 +21,17 @@ from tests.grid.case import CHUNK, content
 
 
 class CommandCase(BlockingCase):
-    """:ivar asked: the timeouts with which commands connected."""
+    """Base class for tests that run commands against a simulated grid.
+
+    :ivar asked: the timeout that each command connected with.
+    """
 
     role = Role.CLIENT
-    """Whose certificate they have."""
+    """The role of the certificate that the commands use."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(1)  # by then the heads know which release all of them run
+        self.grid.advance(1)  # until the heads agree on their features
         self.folder = Path(self.mktemp())
         self.folder.mkdir()
         self.config = self.folder / "grid.toml"
@@ -42,7 +45,7 @@ class CommandCase(BlockingCase):
         return Grid(self.new_client(name, timeout_seconds or 30, self.role), self.runner)
 
     def result(self, *arguments: object, stdin: bytes = b"") -> tuple[int, bytes, str]:
-        """Exit code, standard output and standard error."""
+        """Run a command, and return its exit code, standard output and standard error."""
         out, err = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO()
         self.patch(sys, "stdout", out)
         self.patch(sys, "stderr", err)
@@ -53,7 +56,7 @@ class CommandCase(BlockingCase):
         return code, printed, err.getvalue()
 
     def do(self, *arguments: object, stdin: bytes = b"") -> str:
-        """Standard output of a command that ends well and says nothing else."""
+        """Run a command that must succeed without warnings, and return its standard output."""
         code, out, err = self.result(*arguments, stdin=stdin)
         self.assertEqual((code, err), (0, ""))
         return out.decode()
@@ -62,7 +65,7 @@ class CommandCase(BlockingCase):
         return json.loads(self.do(*arguments, "--json"))
 
     def fails(self, *arguments: object) -> tuple[int, str]:
-        """Exit code and the one line of an error."""
+        """Run a command that must print one error line, and return its exit code and that line."""
         code, out, err = self.result(*arguments)
         self.assertEqual((out, err.count("\n")), (b"", 1))
         return code, err.rstrip("\n")
@@ -75,7 +78,7 @@ class CommandCase(BlockingCase):
 
 class Transfers(CommandCase):
     def test_foreign_name(self) -> None:
-        """A name that is not UTF-8 comes back as it was, also of a file that travels alone."""
+        """A name that is not UTF-8 survives the upload and download of a single file."""
         local = self.local(os.fsdecode(b"caf\xe9"), b"x")
         self.do("put", local, "/")
         self.assertEqual(self.do("ls", "/"), "caf\u201bE9\n")
@@ -84,7 +87,7 @@ class Transfers(CommandCase):
         self.assertEqual(local.read_bytes(), b"x")
 
     def test_link_to_foreign_name(self) -> None:
-        """Where it leads can be said in JSON, too, on any terminal."""
+        """A link target that is not UTF-8 can be printed as JSON."""
         (self.folder / "links").mkdir()
         target = os.fsdecode(b"caf\xe9")
         (self.folder / "links" / "link").symlink_to(target)
@@ -93,7 +96,7 @@ class Transfers(CommandCase):
         self.assertEqual(entry["target"], target)
 
     def test_put_and_get(self) -> None:
-        """A file goes up and comes back; neither command replaces anything unless forced."""
+        """``put`` and ``get`` round-trip a file, and replace nothing without ``--force``."""
         data = content(2 * CHUNK + 1)
         local = self.local("f", data)
         self.do("put", local, "/f", "--replication", "2")
@@ -112,7 +115,7 @@ class Transfers(CommandCase):
         self.assertEqual(back.read_bytes(), b"new")
 
     def test_into_folders(self) -> None:
-        """Where the target is a folder, the file goes into it under its own name."""
+        """If the target is a folder, the file is stored in it under its own name."""
         self.do("mkdir", "/d")
         local = self.local("f", b"data")
         self.do("put", local, "/d")
@@ -124,7 +127,7 @@ class Transfers(CommandCase):
         self.assertEqual((target / "f").read_bytes(), b"data")
 
     def test_streams(self) -> None:
-        """A dash is the standard stream."""
+        """A dash means standard input or standard output."""
         self.do("put", "-", "/f", stdin=b"piped \xff")
         self.assertEqual(self.result("get", "/f", "-"), (0, b"piped \xff", ""))
         code, _, err = self.result("put", "-", "/f", stdin=b"again")
@@ -133,7 +136,7 @@ class Transfers(CommandCase):
         self.assertEqual(self.do("cat", "/f"), "again")
 
     def test_file_called_dash(self) -> None:
-        """With its folder it is a file as any other, not a standard stream."""
+        """``./-`` is an ordinary file, not a standard stream."""
         before = Path.cwd()
         self.config = self.config.absolute()
         os.chdir(self.folder)
@@ -149,7 +152,7 @@ class Transfers(CommandCase):
         self.assertEqual(self.do(*digest, "./-"), self.do(*digest, "-", stdin=b"file"))
 
     def test_folders(self) -> None:
-        """With -r a folder goes up and comes back; where a file fails the others go on."""
+        """``-r`` uploads and downloads a folder, and continues after a file fails."""
         source = self.folder / "source"
         (source / "sub").mkdir(parents=True)
         (source / "sub" / "f").write_bytes(b"1")
@@ -170,7 +173,7 @@ class Transfers(CommandCase):
         self.assertIn("-r", self.fails("get", "/copy", self.folder / "x")[1])
 
     def test_several(self) -> None:
-        """Several sources go into a folder, each under its own name, as with cp."""
+        """As with cp, several sources are stored in the target folder under their own names."""
         sources = [self.local(name, name.encode()) for name in ("a.jpg", "b.jpg")]
         (self.folder / "sub").mkdir()
         (self.folder / "sub" / "a.jpg").write_bytes(b"another")
@@ -200,7 +203,9 @@ class Transfers(CommandCase):
         self.assertEqual(self.result("get", "/p/a.jpg", "/p/b.jpg", "-")[1], b"a.jpgb.jpg")
 
     def test_attributes(self) -> None:
-        """What is known of a file beside its bytes is kept, shown, and given back."""
+        """Mode, modification time, content type and metadata are stored and shown, and ``get``
+        restores the mode.
+        """
         local = self.local("f", b"x")
         local.chmod(0o640)
         os.utime(local, ns=(0, 1_500_000_000_250_000_000))
@@ -239,7 +244,7 @@ class Transfers(CommandCase):
         self.assertEqual(self.fails("put", local, "/x", "--meta", f"a={'x' * 9000}")[0], 2)
 
     def test_missing(self) -> None:
-        """What is not there, on either side, is exit code 3 and named."""
+        """A missing local or grid path is named in the error, with exit code 3."""
         for arguments in (
             ("put", self.folder / "no-such", "/f"),
             ("get", "/no-such", self.folder / "f"),
@@ -250,7 +255,7 @@ class Transfers(CommandCase):
             self.assertIn("no-such", line)
 
     def test_timeout(self) -> None:
-        """--timeout bounds the waiting for the grid."""
+        """``--timeout`` limits how long a command waits for the grid."""
         for machine in self.grid.chunk_servers:
             machine.kill()
         begun = self.grid.clock.seconds()
@@ -268,7 +273,7 @@ class Names(CommandCase):
         self.put("/d/bell\a", b"")
 
     def test_ls(self) -> None:
-        """Names are listed in order, escaped where a terminal would not show them."""
+        """``ls`` sorts names and escapes control characters."""
         self.assertEqual(self.do("ls", "/d"), "bell\\x07\ne\nf\n")
         self.assertEqual(self.do("ls", "/d/f"), "/d/f\n")
         self.assertEqual(self.do("ls", "-R", "/d"), "/d:\nbell\\x07\ne\nf\n\n/d/e:\n")
@@ -284,7 +289,7 @@ class Names(CommandCase):
             self.assertEqual(self.result("ls", *words), self.result("ls", "--timeout", 30, *words))
 
     def test_removed_meanwhile(self) -> None:
-        """A folder that somebody removes further on does not end a listing, nor does a walk."""
+        """Listings and walks continue if a folder is removed before they reach it."""
         self.do("mkdir", "/d/e/x", "/d/z")
         real = GridClient.list_page
 
@@ -307,7 +312,7 @@ class Names(CommandCase):
         self.assertRaises(NoSuchPath, list, self.blocking.walk("/d/e"))
 
     def test_ls_json(self) -> None:
-        """With --json there is a list of objects, the names as they are."""
+        """``ls --json`` prints a list of objects with unescaped names."""
         listed = self.json("ls", "/d")
         self.assertEqual([one["path"] for one in listed], ["/d/bell\a", "/d/e", "/d/f"])
         self.assertEqual((listed[2]["kind"], listed[2]["size"]), ("file", 5))
@@ -315,7 +320,7 @@ class Names(CommandCase):
         self.assertEqual([one["name"] for one in self.json("ls", "/d/f")], ["f"])
 
     def test_stat(self) -> None:
-        """stat shows a file as it is, with --json where each replica lies."""
+        """``stat`` describes a file, and with ``--json`` gives the location of each replica."""
         self.put("/two", content(CHUNK + 1))
         found = self.json("stat", "/two")
         stat = self.blocking.stat("/two")
@@ -331,7 +336,7 @@ class Names(CommandCase):
         self.assertEqual(self.json("stat", "/d")["chunks"], [])
 
     def test_stat_of_a_server_that_is_away(self) -> None:
-        """A replica whose server does not answer is shown as suspect, its place unknown."""
+        """A replica on an unreachable server is shown as suspect, with no location."""
         holder = self.holders("/d/f")[0]
         self.grid.machine(holder).kill()
         replicas = self.json("stat", "/d/f")["chunks"][0]["replicas"]
@@ -339,13 +344,15 @@ class Names(CommandCase):
         self.assertEqual((away["state"], away["file"], away["offset"]), ("suspect", None, None))
 
     def test_cat(self) -> None:
-        """cat prints a file or a part of it."""
+        """``cat`` prints a file or a range of it."""
         self.assertEqual(self.do("cat", "/d/f"), "12345")
         self.assertEqual(self.do("cat", "/d/f", "--offset", "1", "--length", "2"), "23")
         self.assertEqual(self.fails("cat", "/d")[0], 1)
 
     def test_mkdir(self) -> None:
-        """mkdir makes folders, with -p their parents, and goes on after one that exists."""
+        """``mkdir`` creates folders, creates parents with ``-p``, and continues after an existing
+        folder.
+        """
         self.assertEqual(self.fails("mkdir", "/x/y")[0], 3)
         code, _, err = self.result("mkdir", "/d", "/new")
         self.assertEqual((code, err.count("\n")), (4, 1))
@@ -353,7 +360,7 @@ class Names(CommandCase):
         self.assertEqual(self.do("ls"), "d\nnew\nx\n")
 
     def test_mv(self) -> None:
-        """mv renames, moves into folders, and replaces a file only when forced."""
+        """``mv`` renames or moves into a folder, and replaces a file only with ``--force``."""
         self.do("mv", "/d/f", "/d/e")
         self.put("/g", b"other")
         self.assertEqual(self.fails("mv", "/g", "/d/e/f")[0], 4)
@@ -364,7 +371,7 @@ class Names(CommandCase):
         self.assertEqual(self.fails("mv", "/nothing", "/x")[0], 3)
 
     def test_mv_several(self) -> None:
-        """Several go into a folder, and on after one that is not there."""
+        """``mv`` moves several sources into a folder, and continues after a missing one."""
         self.put("/g", b"other")
         self.assertEqual(self.fails("mv", "/d", "/g", "/x")[0], 3)
         self.assertEqual(self.fails("mv", "/d/f", "/d", "/g")[0], 1)
@@ -373,7 +380,7 @@ class Names(CommandCase):
         self.assertEqual(self.do("ls", "/x"), "d\ng\n")
 
     def test_rm(self) -> None:
-        """rm removes files, folders with -r, and goes on after one that is not there."""
+        """``rm`` removes files, removes folders with ``-r``, and continues after a missing path."""
         self.assertEqual(self.fails("rm", "/d")[0], 1)
         code, _, err = self.result("rm", "/nothing", "/d/f")
         self.assertEqual((code, err), (3, "filegrid: /nothing: no such file or folder\n"))
@@ -381,7 +388,7 @@ class Names(CommandCase):
         self.assertEqual(self.do("ls"), "")
 
     def test_du(self) -> None:
-        """du counts bytes and files, at any depth."""
+        """``du`` counts bytes and files recursively."""
         self.put("/d/e/g", bytes(100))
         self.assertEqual(self.do("du"), "105\t3 files\t/\n")
         self.assertEqual(self.do("du", "-h"), "105 bytes\t3 files\t/\n")
@@ -390,13 +397,13 @@ class Names(CommandCase):
         )
 
     def test_relative_paths(self) -> None:
-        """A grid path is absolute; anything else is wrong usage."""
+        """A relative or malformed grid path is a usage error."""
         for arguments in (("ls", "d"), ("rm", "/ok", "d"), ("mv", "/d", "e"), ("cat", "/a//b")):
             self.assertEqual(self.fails(*arguments)[0], 2)
 
 
 class Deep(CommandCase):
-    """A folder was moved down, so that paths below it are longer than any that can be given."""
+    """Paths that exceed the length limit because a folder was moved deeper into the tree."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -410,7 +417,7 @@ class Deep(CommandCase):
         self.assertGreater(len(self.file), 4096)
 
     def test_walks_go_on(self) -> None:
-        """All is listed and counted, and the deepest file can be read."""
+        """Overlong paths can still be listed, counted and read."""
         self.assertIn("\nf\n", self.do("ls", "-R", "/"))
         self.assertEqual(self.json("ls", "-R")[-1]["path"], self.file)
         self.assertEqual(self.json("du")["files"], 1)
@@ -419,7 +426,9 @@ class Deep(CommandCase):
         self.assertEqual(self.result("fsck", self.file)[0], 0)
 
     def test_nothing_is_made_there(self) -> None:
-        """What is there can be taken out again by moving a folder above it."""
+        """No file can be created at an overlong path, and moving an ancestor up shortens the
+        existing paths.
+        """
         self.assertRaises(InvalidPath, self.blocking.write_bytes, f"{self.file}-2", b"")
         self.blocking.rename("/d/" + "m" * 250, "/e")
         self.assertEqual(len(self.json("ls", "-R", "/d")), 0)
@@ -429,7 +438,7 @@ class Deep(CommandCase):
 
 class Readme(CommandCase):
     def test_python(self) -> None:
-        """What the README shows runs as it stands."""
+        """The Python example in the README runs unmodified."""
         readme = Path(__file__).parents[3] / "README.md"
         example = readme.read_text().partition("```python\n")[2].partition("```")[0]
         self.assertIn("filegrid.connect", example)
@@ -444,7 +453,7 @@ class Readme(CommandCase):
 
 class Digests(CommandCase):
     def test_digest(self) -> None:
-        """digest prints what stat shows of the same file once it is in the grid."""
+        """``digest`` of a local file equals the digest that the grid reports for it."""
         data = content(2 * CHUNK + 1)
         self.put("/f", data)
         local = self.local("f", data)
@@ -461,7 +470,7 @@ class Digests(CommandCase):
         self.assertEqual(self.fails("digest", self.folder / "missing")[0], 3)
 
     def test_without_a_configuration(self) -> None:
-        """Where no configuration is found, chunks are taken to be of the usual length."""
+        """``digest`` works without a configuration file, using the default chunk size."""
         self.patch(os, "environ", {"HOME": str(self.folder)})
         back = Path.cwd()
         self.addCleanup(os.chdir, back)
@@ -476,7 +485,7 @@ class Digests(CommandCase):
 
 class Condition(CommandCase):
     def test_status(self) -> None:
-        """status shows the grid, with --json under the keys that are promised."""
+        """``status`` summarizes the grid, and ``--json`` includes the documented keys."""
         self.put("/f", content(CHUNK))
         self.grid.advance(5)
         status = self.json("status")
@@ -493,7 +502,9 @@ class Condition(CommandCase):
             self.assertIn(text, shown)
 
     def test_status_without_leader(self) -> None:
-        """With no leader, leader is null and the exit code 5, and warnings are for people."""
+        """Without a leader, ``leader`` is null and the exit code is 5. Warnings go to standard
+        error.
+        """
         from filegrid.client.admin import operations as module
         from filegrid.client.admin.status import status_document
         from filegrid.protocol.wire import head_pb2
@@ -510,7 +521,9 @@ class Condition(CommandCase):
         self.assertEqual(self.result("status")[0], 5)
 
     def test_fsck(self) -> None:
-        """fsck ends with 0 where all is well, 6 where something is corrupt, and says what."""
+        """``fsck`` exits with 0 on a healthy grid; on corruption it names the file and exits with
+        6.
+        """
         self.put("/f", content(CHUNK))
         self.assertIn("no problems found", self.do("fsck"))
         well = self.json("fsck", "/f", "--verify")
@@ -528,7 +541,7 @@ class Condition(CommandCase):
         self.assertIn("/f: chunk 0 is corrupt", out.decode())
 
     def test_fsck_under_replicated(self) -> None:
-        """Where replicas are only too few, fsck ends with 1."""
+        """``fsck`` exits with 1 if chunks are only under-replicated."""
         self.put("/f", b"x", replication=5)
         self.grid.machine("chunk-1").kill()
         self.grid.advance(8)
@@ -540,7 +553,7 @@ class Condition(CommandCase):
 
 class Copying(CommandCase):
     def test_cp(self) -> None:
-        """Files are copied to a path or into a folder; nothing is replaced unless forced."""
+        """``cp`` copies to a path or into a folder, and replaces nothing without ``--force``."""
         self.put("/f", b"1", metadata={"k": "v"})
         self.put("/g", b"2")
         self.do("mkdir", "/d")
@@ -558,7 +571,7 @@ class Copying(CommandCase):
         self.assertEqual(self.read("/g"), b"1")
 
     def test_folders(self) -> None:
-        """Folders are copied with -r; what fails does not keep the others from being copied."""
+        """``cp -r`` copies folders, and one failed source does not stop the others."""
         self.do("mkdir", "-p", "/d/e")
         self.put("/d/e/f", b"1")
         self.put("/f", b"2")

@@ -1,4 +1,4 @@
-"""`filegrid find`."""
+"""Tests for `filegrid find`."""
 
 from __future__ import annotations
 
@@ -14,8 +14,10 @@ class Find(CommandCase):
         return self.do("find", "/", *options).splitlines()
 
     def test_find(self) -> None:
-        """By name, kind, size and time, alone and together; everything without any of them."""
-        for number in range(30):  # more folders than are listed ahead
+        """``find`` filters by name, type, size and time, alone or combined, and lists everything by
+        default.
+        """
+        for number in range(30):  # more folders than are prefetched
             (self.folder / "d" / f"e{number}").mkdir(parents=True)
         self.local("d/old.txt", b"1234")
         os.utime(self.folder / "d" / "old.txt", (OLD, OLD))

@@ -1,4 +1,4 @@
-"""What `filegrid create` and `filegrid join` write is complete, and nothing is done by halves."""
+"""Tests that `filegrid create` and `filegrid join` write a complete home, or nothing."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class Written(RunTest):
         return JoinedHome(self.folder, role, address=address, heads=(), settings=settings)
 
     def answer(self, home: JoinedHome, role: Role, *health: str, **shared: str) -> Enrolled:
-        """Of a head."""
+        """Return a head's response to the join request."""
         delegate, now = Authority.load(folder() / "ours").delegate(), datetime.now(timezone.utc)
         chain = delegate.certify(
             Identity(GRID_ID, role, "new"),
@@ -57,14 +57,14 @@ class Written(RunTest):
         )
 
     def load(self, role: str) -> Settings:
-        """As the service does, which finds its certificate as well."""
+        """Load the settings and certificate as the service would."""
         settings = load(self.folder / f"{role}.toml", role)
         identity = Credentials(settings.tls.certificate, settings.tls.authority).identity
         self.assertEqual(identity, Identity(GRID_ID, Role(role), "new"))
         return settings
 
     def test_chunk_server(self) -> None:
-        """It has what the grid has in common, what was said here, and a data folder."""
+        """A chunk server gets the grid's shared settings, its local settings and a data folder."""
         home = self.home(Role.CHUNK, node__rack="dc1/r2")
         shared = {"grid__chunk_bytes": "131072", "grid__replication": "2", "of__tomorrow": "x"}
         command = home.fill(self.answer(home, Role.CHUNK, **shared))
@@ -79,7 +79,7 @@ class Written(RunTest):
         self.assertIn(str(self.folder.absolute() / "chunk.toml"), unit)
 
     def test_head(self) -> None:
-        """A head knows itself among the others."""
+        """A new head is added to its own list of heads."""
         home = self.home(Role.HEAD)
         home.fill(self.answer(home, Role.HEAD))
         found = self.load("head")
@@ -87,8 +87,9 @@ class Written(RunTest):
         self.assertEqual([str(one) for one in found.other_heads], [*HEADS])
 
     def test_health_node(self) -> None:
-        """One that the heads expect has their list. One too many could not start: it says so, and
-        can be joined again with a better one."""
+        """A join that would make the number of health nodes even is rejected, and can be retried
+        with a corrected list.
+        """
         peers = ("new=127.0.0.1:7999", "b=10.0.0.2:7301", "c=10.0.0.3:7301")
         home = self.home(Role.HEALTH)
         with self.assertRaises(InvalidRequest) as raised:
@@ -100,7 +101,7 @@ class Written(RunTest):
         self.assertEqual([str(one) for one in self.load("health").node.health], [*peers])
 
     def test_user(self) -> None:
-        """A person has a grid.toml, and neither address nor settings of a node."""
+        """A client gets a grid.toml, and may not be given a node's address."""
         self.assertRaises(InvalidRequest, self.home, Role.CLIENT)
         home = self.home(Role.CLIENT, address=None)
         command = home.fill(self.answer(home, Role.CLIENT))
@@ -111,15 +112,19 @@ class Written(RunTest):
         )
         self.assertRaises(AlreadyExists, self.home, Role.CLIENT, address=None)
 
-    def test_bad_settings(self) -> None:
-        """What cannot be is said before the invitation is used, and leaves nothing behind."""
+    def test_invalid_settings(self) -> None:
+        """Invalid settings are rejected before the invitation is used, and leave no folder
+        behind.
+        """
         for texts in ({"node__racks": "x"}, {"chunk__dead_seconds": "x"}):
             self.assertRaises(InvalidRequest, self.home, Role.CHUNK, **texts)
         self.assertRaises(InvalidRequest, self.home, Role.CHUNK, address="nowhere")
         self.assertFalse(self.folder.exists())
 
     def test_created(self) -> None:
-        """A new grid has a head that can start, an operator, and an authority beside him."""
+        """A new grid has valid head settings, an operator configuration and a certificate
+        authority.
+        """
         command, unit, config = create(self.folder, "head-1", "127.0.0.1:7999", {})
         self.assertIn(command[-1], unit.read_text())
         settings = load(Path(command[-1]), "head")
@@ -131,8 +136,10 @@ class Written(RunTest):
         self.assertEqual(Authority.load(client.tls.authority.parent).grid_id, client.grid.id)
         self.assertRaises(AlreadyExists, create, self.folder, "head-1", "127.0.0.1:7999", {})
 
-    def test_where_to_listen(self) -> None:
-        """Just at an address of this machine; everywhere for one that only others have."""
+    def test_listen_address(self) -> None:
+        """A node listens on its advertised address if that is local, and on all interfaces
+        otherwise.
+        """
         for address, listen in (
             ("127.0.0.1:7999", "127.0.0.1:7999"),
             ("localhost:7999", "localhost:7999"),
@@ -142,8 +149,9 @@ class Written(RunTest):
             self.assertEqual(str(listen_for(Address.parse(address))), listen)
 
     def test_clocks(self) -> None:
-        """A clock that is an hour off is told of; one that is far off is no reason to give up the
-        invitation."""
+        """Clock skew of an hour gives a warning, and extreme skew gives an error that suggests
+        correcting the clock.
+        """
         for seconds, said in ((3600, "60 min ahead of"), (-7200, "120 min behind"), (5, "")):
             err = io.StringIO()
             with redirect_stderr(err):
@@ -159,8 +167,10 @@ class Written(RunTest):
                 join._check_clock(made)
             self.assertIn("correct the clock if it is wrong", str(raised.exception))
 
-    def test_words(self) -> None:
-        """Invitations and times that are none end in one line, before anybody is asked."""
+    def test_invalid_arguments(self) -> None:
+        """A malformed invitation or duration is a usage error, reported before any connection is
+        made.
+        """
         code, _, said = self.result("join", "hello", "--home", str(self.folder))
         self.assertEqual((code, said.count("\n")), (2, 1))
         self.assertIn("is not an invitation", said)

@@ -1,4 +1,4 @@
-"""How `filegrid mount` ends, without a mount."""
+"""Tests for the exit handling and option escaping of `filegrid mount`, without a real mount."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from filegrid.mount import binding, mount_point
 
 class Ends(SynchronousTestCase):
     def end_by(self, error: RuntimeError) -> None:
-        """Have the binding give up a mount that was there."""
+        """Serve a mount whose FUSE binding raises `error` after it has become ready."""
         mounted = threading.Event()
 
         def serve(*arguments: Any, ready: Callable[[], None], **options: Any) -> None:
@@ -33,12 +33,11 @@ class Ends(SynchronousTestCase):
         mount._serve(Path("/mnt"), "/", read_only=False, for_all=False, ready_fd=None)
 
     def test_by_signal(self) -> None:
-        """Whoever ends the process has what he wants."""
+        """A mount that is ended by a signal exits successfully."""
         self.end_by(RuntimeError(8))
 
-    def test_by_fault(self) -> None:
-        """What goes wrong is a failure also of a mount that was there, so that systemd starts it
-        again."""
+    def test_by_error(self) -> None:
+        """An error in a running mount is reported as a failure, so that systemd restarts it."""
         with self.assertRaises(GridError) as caught:
             self.end_by(RuntimeError("can't start new thread"))
         self.assertIn("can't start new thread", str(caught.exception))
@@ -46,7 +45,9 @@ class Ends(SynchronousTestCase):
 
 class Names(SynchronousTestCase):
     def test_path_is_no_option(self) -> None:
-        """libfuse splits its options at commas, unless a backslash escapes them."""
+        """Commas and backslashes in the grid path are escaped, because libfuse splits its options
+        at commas.
+        """
         calls = MagicMock()
         self.patch(binding, "_Calls", calls)
         options = {"for_all": False, "read_only": False, "ready": MagicMock()}

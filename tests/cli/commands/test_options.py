@@ -24,7 +24,7 @@ class Options(CommandCase):
             self.assertEqual(self.fails(*command)[0], 4)
 
     def test_sources_of_one_name(self):
-        """--force replaces what was in the target, not another source."""
+        """``--force`` replaces existing files in the target, but never one source with another."""
         self.do("mkdir", "/a", "/b", "/c")
         self.put("/a/f", b"a"), self.put("/b/f", b"b")
         for command in ("mv", "cp"):

@@ -1,4 +1,4 @@
-"""How `filegrid page` brings a browser to the page."""
+"""Tests for how `filegrid page` opens a browser."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from filegrid.cli.commands.page import redirect_file
 
 
 class Opening(SynchronousTestCase):
-    def test_nobody_else(self) -> None:
-        """What lets its owner in is in no program's arguments, but in a file that is his alone."""
+    def test_login_secret_stays_private(self) -> None:
+        """The login secret is passed in a file that only its owner can read, not in the browser's
+        arguments.
+        """
         home = Path(self.mktemp())
         home.mkdir()
         self.patch(os, "environ", {**os.environ, "HOME": str(home.resolve())})

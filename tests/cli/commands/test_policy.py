@@ -1,4 +1,4 @@
-"""`filegrid policy` and `filegrid quota`."""
+"""Tests for `filegrid policy` and `filegrid quota`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ class PolicyCommands(CommandCase):
     role = Role.OPERATOR
 
     def test_policy(self) -> None:
-        """Policies are set, listed and taken back, one value or all."""
+        """A policy can be set, listed and unset, one value at a time or entirely."""
         self.do("mkdir", "/logs")
         self.do("policy", "set", "/logs", "--replication", 2, "--trash-seconds", 0)
         self.do("policy", "set", "/logs", "--spread", "host")
@@ -29,7 +29,7 @@ class PolicyCommands(CommandCase):
         self.assertIn("6 replicas were requested, but the grid has only 5 usable", err)
 
     def test_quota(self) -> None:
-        """A quota is set in units that people write; passing it ends with exit code 8."""
+        """A quota accepts human-readable sizes, and exceeding it gives exit code 8."""
         self.do("mkdir", "/a")
         self.do("quota", "set", "/a", "--bytes", "1.5K", "--files", 2)
         self.do("put", self.local("f", b"x" * 1000), "/a/f")

@@ -1,4 +1,4 @@
-"""`filegrid simulate`, as a user runs it."""
+"""Tests for `filegrid simulate`."""
 
 from __future__ import annotations
 
@@ -26,22 +26,24 @@ class Simulate(SynchronousTestCase):
     def simulate(self, *arguments: str) -> Result:
         return CliRunner().invoke(cli, ["simulate", *arguments])
 
-    def test_well(self) -> None:
-        """A line for each seed, and 0."""
+    def test_success(self) -> None:
+        """A successful run prints one line per seed and exits with 0."""
         done = self.simulate("--seeds", "1-2", "--minutes", "0.05", "--jobs", "1")
         self.assertEqual(done.exit_code, 0, done.output)
         self.assertIn("seed 1: ok", done.output)
         self.assertIn("seed 2: ok", done.output)
 
-    def test_broken(self) -> None:
-        """The first broken promise, its seed, what happened, and the line that repeats it."""
+    def test_violation(self) -> None:
+        """A failing run prints the violated invariant, its seed and a command that reproduces
+        it.
+        """
 
         def forgetful(inventory: Inventory, *chunks: object) -> None:
-            """A chunk server that never tells what it has."""
+            """Planted bug: the chunk server never reports its chunks."""
 
         self.patch(Inventory, "add", forgetful)
         arguments = ("--seed", "3", "--minutes", "0.05", "--jobs", "1", "--faults", "kill-chunk")
-        few = ("--faults", "kill-chunk", "--only", "")  # it fails without any
+        few = ("--faults", "kill-chunk", "--only", "")  # it fails even with no fault
         done = self.simulate(*arguments)
         self.assertEqual(done.exit_code, 1, done.output)
         self.assertIn("invariant violated: ", done.output)
@@ -81,9 +83,11 @@ class Simulate(SynchronousTestCase):
             self.assertEqual(simulate.violated_invariant(scenario, 3, 60), expected)
 
     def test_varied(self) -> None:
-        """Each seed draws its own sizes, which are told, and repeated with --vary."""
+        """``--vary`` derives the grid's size from the seed, prints it, and is kept in the
+        reproducing command.
+        """
         self.patch(Inventory, "add", lambda inventory, *chunks: None)
-        self.patch(world, "CALM_SECONDS", 10.0)  # for which it waits in vain
+        self.patch(world, "CALM_SECONDS", 10.0)  # the grid never recovers
         arguments = ("--seed", "3", "--minutes", "0.05", "--vary", "--no-shrink")
         done = self.simulate(*arguments, "--jobs", "1")
         self.assertEqual(done.exit_code, 1, done.output)
@@ -92,7 +96,7 @@ class Simulate(SynchronousTestCase):
         self.assertEqual(shlex.split(again), ["filegrid", "simulate", *arguments[:-1]])
 
     def test_usage(self) -> None:
-        """Seeds and faults that there are not are refused, and it is said what there is."""
+        """Invalid seeds, faults and flag combinations are usage errors with a specific message."""
         for arguments, told in (
             (("--seeds", "9-3"), "9-3 is empty"),
             (("--seeds", "x"), "neither a number nor a range"),

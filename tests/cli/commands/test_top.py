@@ -1,4 +1,4 @@
-"""`filegrid top` and `filegrid status --watch`: the grid as it is, again and again."""
+"""Tests for `filegrid top` and `filegrid status --watch`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class Watching(CommandCase):
             raise KeyboardInterrupt
 
     def test_status(self) -> None:
-        """It is shown again and again until Ctrl-C; as JSON, each time on a line."""
+        """The status is repeated until Ctrl-C; with ``--json``, one document per line."""
         code, out, _ = self.result("status", "--watch", "--json")
         self.assertEqual(code, INTERRUPTED)
         self.assertEqual([json.loads(line)["leader"] for line in out.splitlines()], ["head-1"] * 2)
@@ -35,18 +35,18 @@ class Watching(CommandCase):
         self.assertEqual(self.result("status", "--watch")[1].count(b"leader  head-1, epoch"), 2)
 
     def test_away(self) -> None:
-        """A grid that cannot be reached is looked for again."""
+        """Polling continues while the grid is unreachable."""
 
         class Away:
             def status(self) -> NoReturn:
                 raise Unavailable("no head answers")
 
         self.looks = 3
-        looks = condition.poll_status(Away())  # type: ignore[arg-type]  # all that it needs
+        looks = condition.poll_status(Away())  # type: ignore[arg-type]  # a minimal fake
         self.assertEqual([str(next(looks)), str(next(looks))], ["no head answers"] * 2)
 
     def test_top(self) -> None:
-        """One picture where there is no terminal, with what is wrong first."""
+        """Without a terminal, ``top`` prints one screen, with problems first."""
         self.grid.chunk_servers[0].kill()
         self.grid.advance(10)
         lines = self.do("top").splitlines()
@@ -55,7 +55,7 @@ class Watching(CommandCase):
         self.assertEqual(sum(" live " in line for line in lines), 4)
 
     def test_names(self) -> None:
-        """What nodes are called is text, whatever it looks like."""
+        """Markup and escape sequences in rack names are shown as plain text."""
         state = self.json("status")
         state["chunk_servers"][0]["rack"] = "[red]dc\x1b[1m"
         console = Console(width=200)

@@ -1,4 +1,6 @@
-"""Which authority `filegrid invite` and `filegrid ca revoke` use, and for which grid."""
+"""Tests for how `filegrid invite` and `filegrid ca revoke` choose the certificate authority and the
+grid.
+"""
 
 from __future__ import annotations
 
@@ -22,14 +24,14 @@ class Finding(SynchronousTestCase):
         *_, self.config = create(self.home, "head-1", "127.0.0.1:7999", {})
 
     def test_whole_home(self) -> None:
-        """Its configuration says which grid is meant, whatever the environment says."""
+        """The configuration in a home folder takes precedence over FILEGRID_GRID."""
         self.patch(os, "environ", {"FILEGRID_GRID": "other.toml"})
         invocation = Invocation()
         self.assertIsNotNone(find_authority(self.home, invocation))
         self.assertTrue(invocation.config_file().samefile(self.config))
 
     def test_authority_alone(self) -> None:
-        """A folder that has nothing else is used for the grid that is named elsewhere."""
+        """A folder that holds only the authority is used with the grid that FILEGRID_GRID names."""
         self.patch(os, "environ", {"FILEGRID_GRID": str(self.config)})
         safe, invocation = Path(self.mktemp()), Invocation()
         shutil.copytree(authority_folder(self.home), authority_folder(safe))
@@ -39,7 +41,7 @@ class Finding(SynchronousTestCase):
         self.assertEqual(invocation.config_file(), self.config)
 
     def test_of_another_grid(self) -> None:
-        """It is refused before the grid is asked for anything."""
+        """The authority of another grid is rejected before any request is sent."""
         other = Path(self.mktemp())
         Authority.create(authority_folder(other), "other")
         with self.assertRaises(NotPermitted):

@@ -1,4 +1,4 @@
-"""What commands say of a grid that does not answer, and of certificates that end."""
+"""Tests for the notices about an unresponsive grid and an expiring certificate."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ class WaitingTests(GridCase):
         self.patch(notices, "note", self.said.append)
 
     def test_well(self) -> None:
-        """Nothing is said of a grid that answers."""
+        """No notice is printed if the grid responds."""
         self.run_(notices.explain_wait(self.client))
         self.assertEqual(self.said, [])
 
     def test_stopped(self) -> None:
-        """Where no head is there, each is named with the reason."""
+        """If no head is reachable, the notice lists the heads and their errors."""
         self.grid.advance(5)
         for head in self.grid.heads:
             head.kill()
@@ -39,7 +39,7 @@ class WaitingTests(GridCase):
         self.grid.advance(5)
 
     def test_no_leader(self) -> None:
-        """A head alone cannot lead."""
+        """If only one of three heads runs, the notice says that there is no leader."""
         self.grid.advance(5)
         for head in self.grid.heads[1:]:
             head.kill()
@@ -52,7 +52,7 @@ class WaitingTests(GridCase):
         self.grid.advance(5)
 
     def test_certificate(self) -> None:
-        """One that ends within a week is told of."""
+        """A certificate that expires within a week produces a warning."""
         for days, count in ((30, 0), (1, 1)):
             ends = datetime.fromtimestamp(time.time() + days * 86400, timezone.utc)
             client = SimpleNamespace(certificate_expires_at=ends)

@@ -1,4 +1,4 @@
-"""What a transfer says of itself on a terminal."""
+"""Tests for the progress line of a transfer."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ class Tallies(SynchronousTestCase):
         self.tally = ProgressCounter(lambda: self.now)
 
     def test_total(self) -> None:
-        """A total that still grows says so; once all was counted the time left is known."""
+        """An incomplete total is marked with a plus, and the time left appears once counting has
+        finished.
+        """
         for _ in range(3):
             self.tally.expected(MB)
         self.tally.moved(MB)
@@ -30,7 +32,9 @@ class Tallies(SynchronousTestCase):
         self.assertEqual(self.tally.line(), "1/10 files, 1.0 MB/10.0 MB, 500.0 kB/s, 0:00:18 left")
 
     def test_speed(self) -> None:
-        """What was there already, or fits into a buffer at once, is no speed; nor is a pause."""
+        """The speed ignores skipped bytes and the initial burst, and falls to zero during a
+        stall.
+        """
         self.tally.counted(Usage(files=1, bytes=100 * MB))
         self.tally.kept(50 * MB)
         self.tally.moved(MB)
@@ -43,7 +47,7 @@ class Tallies(SynchronousTestCase):
         self.assertTrue(line.endswith("0 bytes/s"), line)
 
     def test_stream(self) -> None:
-        """Of what nobody knows the length, there is no total."""
+        """A stream of unknown length has no total."""
         self.tally.moved(MB)
         self.now += 1
         self.assertEqual(self.tally.line(), "1.0 MB, 1.0 MB/s")
@@ -55,8 +59,8 @@ class Terminal(io.StringIO):
 
 
 class Shown(SynchronousTestCase):
-    def test_typed(self) -> None:
-        """Nothing is drawn over what somebody types."""
+    def test_hidden_while_typing(self) -> None:
+        """No progress is drawn while the user types the input on the terminal."""
         for is_typed in (False, True):
             terminal = Terminal()
             self.patch(sys, "stderr", terminal)

@@ -1,4 +1,4 @@
-"""`--trace` answers why a command took so long."""
+"""Tests for `--trace`, which shows where a command spent its time."""
 
 from __future__ import annotations
 
@@ -7,8 +7,9 @@ from tests.cli.commands.test_files import CommandCase
 
 class Tracing(CommandCase):
     def test_told(self) -> None:
-        """Before or behind the command's name, it says on standard error what took how long, and
-        what was asked for stays as it is."""
+        """``--trace`` works before or after the command name, and writes its timings only to
+        standard error.
+        """
         for arguments in (("--trace", "mkdir", "/a"), ("mkdir", "/b", "--trace")):
             code, out, err = self.result(*arguments)
             self.assertEqual((code, out), (0, b""))
