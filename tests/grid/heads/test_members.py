@@ -1,4 +1,4 @@
-"""Heads that come and go while the grid goes on."""
+"""Test adding and removing heads while the grid is running."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class Members(HeadsCase):
         super().tearDown()
 
     def voters(self) -> list[str]:
-        """As the leader has them, once that is committed."""
+        """Return the names of the leader's voters, or an empty list if they are not committed."""
         leader = self.grid.leader()
         if leader is None:
             return []
@@ -54,13 +54,13 @@ class Members(HeadsCase):
         self.run_(self.operator.remove_head(machine.name))
 
     def work(self, count: int = 20) -> None:
-        """Begin some changes, whatever happens meanwhile."""
+        """Start some changes without waiting for them."""
         for _ in range(count):
             self.making.append(self.begin(self.client.mkdir(f"/{self.made}")))
             self.made += 1
 
     def check_work(self) -> None:
-        """All of them were made, once each, and every head that votes has them."""
+        """Assert that every started change was applied exactly once on every voting head."""
         for one in self.making:
             self.grid.wait(one)
         self.grid.advance(1)
@@ -69,13 +69,12 @@ class Members(HeadsCase):
                 self.assertEqual(len(self.names(machine)), self.made, machine.name)
 
     def test_added(self) -> None:
-        """A new head gets a vote, once it has all; chunk servers and clients find it, and it may
-        lead."""
+        """An added head becomes a voter, is found by chunk servers and clients, and can lead."""
         self.put("/f", b"x")
         self.made += 1
         machine = self.new_head()
         self.grid.advance(3)
-        self.assertEqual(len(self.voters()), 3)  # nobody has said that it is to have one
+        self.assertEqual(len(self.voters()), 3)  # it has not been added yet
         self.work()
         self.add(machine)
         self.until_voters(1, 2, 3, 4)
@@ -89,8 +88,7 @@ class Members(HeadsCase):
         self.assertEqual(roles["head-4"], "leader")
 
     def test_catches_up_first(self) -> None:
-        """It does not count before: while it cannot be reached, and while it is behind, the old
-        heads decide alone."""
+        """An added head does not count towards the quorum while it is unreachable or behind."""
         machine = self.grid.add_head()
         self.add(machine)
         self.grid.advance(3)
@@ -106,8 +104,7 @@ class Members(HeadsCase):
         self.until_voters(1, 2, 3, 4)
 
     def test_all_replaced(self) -> None:
-        """Each head in turn is replaced by a new one, the leader with them, under load; the grid
-        that is left has all and lives without the old ones."""
+        """All heads, including the leader, can be replaced one by one under load without loss."""
         self.shorten_sessions(SESSION_SECONDS)
         for number in (1, 2, 3):
             new = self.new_head()
@@ -120,14 +117,15 @@ class Members(HeadsCase):
             self.check_work()
             self.until(lambda new=new: self.node(new).live_chunk_servers == 4)  # type: ignore[misc]
             if number == 3:
-                self.grid.advance(SESSION_SECONDS / 3 + 1)  # so also an idle client has heard
+                # so that idle clients learn the new heads
+                self.grid.advance(SESSION_SECONDS / 3 + 1)
             self.grid.wait(old.stop())
         self.work()
         self.leader().kill()
         self.check_work()
 
     def test_leader_removed(self) -> None:
-        """A leader that is removed lets another lead first, and has no part in anything after."""
+        """A removed leader hands over first, and then stays passive until it is added again."""
         old = self.leader()
         self.work()
         self.remove(old)
@@ -147,12 +145,13 @@ class Members(HeadsCase):
         self.grid.advance(5)
         self.assertIs(self.grid.leader(), leader)
         self.assertEqual(len(self.voters()), 2)
-        self.add(old)  # and back
+        self.add(old)  # it can be added again
         self.until_voters(1, 2, 3)
 
     def test_leader_is_new_to_a_chunk_server(self) -> None:
-        """A chunk server that never heard the leader who added a head finds that head all the same,
-        through those that it can hear."""
+        """A chunk server that is cut off from the leader learns of a new head from the other
+        heads.
+        """
         machine, old = self.new_head(), self.leader()
         self.grid.network.cut("chunk-1", old.name)
         self.add(machine)
@@ -164,7 +163,7 @@ class Members(HeadsCase):
         self.assertEqual(states["chunk-1"], "live")
 
     def test_dead_one_removed(self) -> None:
-        """One that is dead for good is removed first; then another takes its place."""
+        """A dead head must be removed before its replacement becomes a voter."""
         dead = self.standbys()[0]
         dead.kill()
         self.add(self.new_head())
@@ -178,7 +177,7 @@ class Members(HeadsCase):
         self.check_work()
 
     def test_needed(self) -> None:
-        """One without which the others could not decide is removed only once they can."""
+        """The removal of a head waits until the remaining heads can form a quorum."""
         away, leaving = self.standbys()
         away.kill()
         self.remove(leaving)
@@ -191,7 +190,9 @@ class Members(HeadsCase):
         self.check_work()
 
     def change_and_lose_leader(self, *, reaches: int) -> None:
-        """The leader dies as soon as a new configuration is in its log, and reached so many."""
+        """Crash the leader when a new configuration has reached ``reaches`` standbys,
+        uncommitted.
+        """
         machine = self.new_head()
         self.work()
         self.add(machine)
@@ -217,15 +218,17 @@ class Members(HeadsCase):
         self.check_work()
 
     def test_leader_dies_alone_with_the_change(self) -> None:
-        """A configuration that only a dead leader had is taken back; the next one makes it anew."""
+        """A configuration that only the dead leader had is rolled back, and its successor redoes
+        it.
+        """
         self.change_and_lose_leader(reaches=0)
 
     def test_leader_dies_when_some_have_the_change(self) -> None:
-        """One that others have, and nobody committed, is committed or taken back by the next."""
+        """An uncommitted configuration that reached a standby is resolved by the next leader."""
         self.change_and_lose_leader(reaches=1)
 
     def test_known_already(self) -> None:
-        """One that is there keeps its address, however an operator spells it."""
+        """Adding an existing head with a different address keeps its original address."""
         self.run_(self.operator.add_head("head-2", "elsewhere:9"))
         self.grid.advance(3)
         (said,) = self.node(self.leader())._namespace.heads()
@@ -235,7 +238,9 @@ class Members(HeadsCase):
         self.check_work()
 
     def test_refused(self) -> None:
-        """The last head is not removed, nor one that is not there; and only operators may."""
+        """Only operators can remove heads; unknown heads, bad addresses and the last head are
+        refused.
+        """
         with self.assertRaises(InvalidRequest):
             self.run_(self.operator.remove_head("head-9"))
         with self.assertRaises(InvalidRequest):

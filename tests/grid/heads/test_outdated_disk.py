@@ -1,4 +1,4 @@
-"""A head whose disk comes back as it was before."""
+"""Test heads whose disk is rolled back to an earlier image."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ class Alone(GridCase):
     chunk_servers = 3
 
     def test_told(self) -> None:
-        """Of a single head only the chunk servers know better: they obey none that is older, and
-        the grid says why nothing can be written."""
+        """Chunk servers refuse a single head with outdated data, and the status explains why."""
         head = self.grid.head
         image = head.disk.image()
         for _ in range(3):
@@ -34,7 +33,7 @@ class Alone(GridCase):
         (why,) = [one for one in self.status().warnings if "data is out of date" in one]
         self.assertRegex(why, "^3 chunk servers could not join: chunk-1: .* has seen epoch 4")
         self.assertIn("restore the grid", why)
-        self.assertEqual(head.node._log.last_index, last_index)  # they do not join all the time
+        self.assertEqual(head.node._log.last_index, last_index)  # retried joins are not logged
 
 
 class Outdated(HeadsCase):
@@ -42,7 +41,7 @@ class Outdated(HeadsCase):
         for _ in range(count):
             self.made = getattr(self, "made", 0) + 1
             self.run_(self.client.mkdir(f"/{self.made}"))
-        self.grid.advance(0.5)  # until all know that it is committed
+        self.grid.advance(0.5)  # until every head knows that it is committed
 
     def go_back(self, machine: Machine, image: Folder) -> None:
         machine.kill()
@@ -50,7 +49,7 @@ class Outdated(HeadsCase):
         self.grid.wait(machine.start())
 
     def assertRefused(self, machine: Machine) -> None:
-        """It ends, by an error that says what to do, before it can have voted."""
+        """Assert that a head stops with an actionable error before it can have voted."""
         begun = self.grid.clock.seconds()
         self.until(lambda: machine.node is None)
         self.assertLess(self.grid.clock.seconds() - begun, LEASE_SECONDS)
@@ -58,7 +57,7 @@ class Outdated(HeadsCase):
         self.assertIn("move the data folder aside", str(machine.fatal))
 
     def test_log(self) -> None:
-        """One that lacks entries is refused, again and again; emptied, it joins as a new one."""
+        """A head that lost log entries is refused at every start, and rejoins once it is wiped."""
         machine = self.standbys()[0]
         image = machine.disk.image()
         self.change(3)
@@ -73,7 +72,7 @@ class Outdated(HeadsCase):
         self.until(lambda: len(self.names(machine)) == 3)
 
     def test_vote(self) -> None:
-        """One that has forgotten its vote gives no other in that epoch."""
+        """A head that has forgotten its vote is refused, so it cannot vote twice in an epoch."""
         self.change(1)
         machine = self.standbys()[0]
         image = machine.disk.image()
@@ -86,7 +85,7 @@ class Outdated(HeadsCase):
         self.assertRefused(machine)
 
     def test_leader(self) -> None:
-        """Also the one that led: another takes over, and nothing is lost."""
+        """A rolled-back leader is refused too; another head takes over and no change is lost."""
         machine = self.leader()
         image = machine.disk.image()
         self.change(3)
@@ -97,7 +96,7 @@ class Outdated(HeadsCase):
         self.assertEqual(len(self.names(self.leader())), 4)
 
     def test_copied_long_ago(self) -> None:
-        """A disk of several starts ago is refused by its number of starts alone."""
+        """A disk image from several starts ago is refused because of its boot count alone."""
         machine = self.standbys()[0]
         image = machine.disk.image()
         for _ in range(3):
@@ -108,7 +107,7 @@ class Outdated(HeadsCase):
         self.assertRefused(machine)
 
     def test_nothing_happened_since(self) -> None:
-        """A disk that has all that was ever said of it is as good as any."""
+        """A disk image is accepted if nothing was written after it was taken."""
         machine = self.standbys()[0]
         self.change(3)
         image = machine.disk.image()

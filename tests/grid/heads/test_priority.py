@@ -1,4 +1,4 @@
-"""A head that is preferred to others."""
+"""Test election priorities and handovers to a preferred head."""
 
 from __future__ import annotations
 
@@ -18,15 +18,17 @@ MAX_PAUSE_SECONDS = 0.3
 
 class Preferred(HeadsCase):
     def prefer(self, machine: Machine) -> None:
-        """Start it anew with a priority."""
+        """Restart a head with a higher election priority."""
         self.grid.wait(machine.stop())
         election = replace(machine.settings.election, priority=5)
         machine.settings = replace(machine.settings, election=election)
         self.grid.wait(machine.start())
 
     def test_takes_over(self) -> None:
-        """It gets the lead once it has followed for a while; users see a short pause, and every
-        change of theirs is applied once."""
+        """A preferred head takes over once it has been stable, with only a short pause for clients.
+
+        Every change is applied exactly once.
+        """
         machine = self.standbys()[0]
         self.prefer(machine)
         begun = self.grid.clock.seconds()
@@ -47,7 +49,7 @@ class Preferred(HeadsCase):
         self.assertIs(self.grid.leader(), machine)
 
     def test_catches_up_first(self) -> None:
-        """One that was away long takes over only with all that it missed."""
+        """A preferred head that was down takes over only after it has caught up."""
         machine = self.standbys()[0]
         self.prefer(machine)
         machine.kill()
@@ -58,7 +60,7 @@ class Preferred(HeadsCase):
         self.assertEqual(len(self.names(machine)), 50)
 
     def test_flapping(self) -> None:
-        """One that keeps dying is given the lead ever more rarely."""
+        """Handovers to a preferred head that keeps dying back off exponentially."""
         machine = self.standbys()[0]
         self.prefer(machine)
         waits = []
@@ -80,14 +82,15 @@ class Preferred(HeadsCase):
         return self.begin(leadership.hand_over(self.node(target)._election.me))
 
     def hand_over_to_one_that_hangs(self, target: Machine) -> tuple[Deferred[None], Deferred[Stat]]:
-        """A handover that waits for the disk of its target, and a change that waits for it."""
+        """Start a handover that blocks on the target's disk, and a change that blocks on the
+        handover.
+        """
         target.hang_disk()
         self.run_(self.client.mkdir("/a"))
         return self.hand_over(target), self.begin(self.client.mkdir("/b"))
 
     def test_does_not_get_the_end(self) -> None:
-        """Where it does not get the end of the log in time, the lead stays where it is, and what
-        waited meanwhile goes on."""
+        """If the target does not catch up in time, the leader stays and blocked changes proceed."""
         leader, target = self.leader(), self.standbys()[0]
         handing, making = self.hand_over_to_one_that_hangs(target)
         self.grid.advance(0.9 * HAND_OVER_SECONDS)
@@ -102,7 +105,7 @@ class Preferred(HeadsCase):
         self.assertEqual(self.names(target), ["/a", "/b"])
 
     def test_nobody_waits_for_it(self) -> None:
-        """Where whoever asked for a handover is gone before its end, changes go on."""
+        """Blocked changes proceed when a pending handover is cancelled."""
         leader, target = self.leader(), self.standbys()[0]
         handing, making = self.hand_over_to_one_that_hangs(target)
         self.grid.advance(0.5 * HAND_OVER_SECONDS)
@@ -111,4 +114,4 @@ class Preferred(HeadsCase):
         self.grid.wait(making)
         self.assertIs(self.grid.leader(), leader)
         target.mend_disk()
-        self.grid.advance(1)  # what waited for the disk holds locks until then
+        self.grid.advance(1)  # let blocked disk operations release their locks

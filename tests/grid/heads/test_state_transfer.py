@@ -1,4 +1,4 @@
-"""A head that is too far behind for the log gets the whole state."""
+"""Test snapshot transfer to a head that is too far behind to catch up from the log."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.grid.case import GridCase, content
 class CatchingUpCase(GridCase):
     heads = 3
     settings = {"collection_grace_seconds": 1, "trash_seconds": 0}
-    # Logs are cut early, so that a head that was away for a while does not find its entries.
+    # Truncate logs early, so that a head that was down briefly needs a snapshot.
     log_sizes = LogSizes(segment_bytes=2000, recent_entries=8, checkpoint_entries=20, segments=16)
 
     def log_of(self, name: str) -> HeadLog:
@@ -34,7 +34,7 @@ class CatchingUpCase(GridCase):
         self.put(f"/f{number}", b"x")
 
     def fall_behind(self) -> str:
-        """A standby misses more than the leader's log remembers; its name."""
+        """Make a standby miss more entries than the leader's log retains, and return its name."""
         leader = self.grid.leader()
         assert leader is not None
         lagging = next(one for one in self.grid.heads if one is not leader)
@@ -48,7 +48,7 @@ class CatchingUpCase(GridCase):
 
 class CatchingUp(CatchingUpCase):
     def test_state_is_sent(self) -> None:
-        """It has all names afterwards, and leads as well as any other."""
+        """A head that receives a snapshot has the whole namespace and can form a quorum."""
         self.put("/big", content(100_000))
         name = self.fall_behind()
         self.grid.wait(self.grid.machine(name).start())
@@ -65,7 +65,9 @@ class CatchingUp(CatchingUpCase):
         self.put("/after", b"y")
 
     def test_while_much_is_written(self) -> None:
-        """The log is kept from where the state ends that is on its way to it."""
+        """The leader retains the log entries that follow a snapshot while it is being
+        transferred.
+        """
         self.patch(state_transfer, "PIECE_BYTES", 60)
         name = self.fall_behind()
         self.grid.wait(self.grid.machine(name).start())
@@ -75,13 +77,13 @@ class CatchingUp(CatchingUpCase):
         self.assertGreater(self.log_of(name).applied_index, 300)
 
     def test_takes_long(self) -> None:
-        """The more there is to take in, the longer the leader waits before it sends it again."""
+        """The timeout for installing a snapshot grows with its size."""
         name = self.fall_behind()
         self.patch(state_transfer, "PIECE_SECONDS", 0.25)
         self.patch(state_transfer, "MIN_INSTALL_BYTES_PER_SECOND", 1000)
         machine = self.grid.machine(name)
         self.grid.wait(machine.start())
-        machine.work_seconds = 0.1  # a piece is one step, and putting all in place takes some
+        machine.work_seconds = 0.1  # a piece takes one step, and the installation takes several
         self.grid.advance(10)
         leader = self.grid.leading()
         assert leader is not None and leader._leadership is not None
@@ -89,7 +91,7 @@ class CatchingUp(CatchingUpCase):
         self.assertGreater(min(peer.matched for peer in peers), 120)
 
     def test_copy_fails(self) -> None:
-        """Where its state cannot be copied the leader tries again."""
+        """The leader retries if it fails to create a snapshot."""
         pages, errors = snapshot.pages, [sqlite3.OperationalError("unable to open database file")]
 
         def failing(database: sqlite3.Connection) -> Iterator[bytes]:
@@ -104,7 +106,7 @@ class CatchingUp(CatchingUpCase):
         self.assertEqual((errors, self.log_of(name).applied_index > 120), ([], True))
 
     def test_no_room_for_a_copy(self) -> None:
-        """The leader keeps what room it has for its log, and sends its state once there is more."""
+        """A leader low on space keeps it for its log, and sends the snapshot once space is free."""
         name, leader = self.fall_behind(), self.grid.leader()
         assert leader is not None
         self.patch(snapshot, "max_snapshot_bytes", lambda _: 1_000_000)
@@ -121,25 +123,27 @@ class CatchingUp(CatchingUpCase):
         self.assertGreater(self.log_of(name).applied_index, 150)
 
     def test_no_room_to_take_it_in(self) -> None:
-        """A head that has room for what comes, and not for the state that is made of it, keeps
-        neither: it needs some for its log."""
+        """A head that can receive a snapshot but has no space to install it discards the snapshot.
+
+        It needs the remaining space for its log.
+        """
         name, leader = self.fall_behind(), self.grid.leading()
         assert leader is not None
         size = sum(map(len, snapshot.pages(leader._namespace.reads)))
         machine = self.grid.machine(name)
         roomy = machine.disk.capacity_bytes
-        machine.disk.remove("/data/held-back")  # others had filled it before
+        machine.disk.remove("/data/held-back")  # the reserve is already used up
         machine.disk.capacity_bytes = machine.disk._used_bytes() + size + 3000
         self.grid.wait(machine.start())
         self.grid.advance(2)
         self.assertNotIn("incoming-state", machine.disk.names("/data"))
-        self.assertIn("taking-in-state", machine.disk.names("/data"))  # it came as far as that
+        self.assertIn("taking-in-state", machine.disk.names("/data"))  # the installation had begun
         machine.disk.capacity_bytes = roomy
         self.grid.advance(10)
         self.assertGreater(self.log_of(name).applied_index, 120)
 
     def test_not_needed_after_all(self) -> None:
-        """What came of a state is dropped where the next leader has the log: it takes room."""
+        """A partial snapshot is deleted when the head can catch up from the log instead."""
         machine = next(one for one in self.grid.heads if one is not self.grid.leader())
         node = machine.node
         assert isinstance(node, Head)
@@ -151,7 +155,7 @@ class CatchingUp(CatchingUpCase):
         self.assertNotIn("incoming-state", machine.disk.names("/data"))
 
     def test_crash_while_it_is_taken_in(self) -> None:
-        """Whenever it loses power on the way, it starts again and catches up."""
+        """A head that loses power at any point of a snapshot transfer restarts and catches up."""
         name = self.fall_behind()
         machine = self.grid.machine(name)
         for operations in range(2, 60, 8):
@@ -167,16 +171,16 @@ class CatchingUp(CatchingUpCase):
         self.assertEqual(self.log_of(name).applied_index, self.log_of(name).last_index)
 
     def test_what_went_meanwhile(self) -> None:
-        """A chunk that was removed in what it missed is nothing that it finds missing, leading."""
+        """A head restored from a snapshot does not report chunks removed meanwhile as missing."""
         lagging = next(one for one in self.grid.heads if one is not self.grid.leader())
-        lagging.kill()  # so that it has heard of no replica
+        lagging.kill()  # so that it knows no replica locations
         self.grid.wait(lagging.start())
         self.grid.advance(1)
         self.put("/gone", b"z")
         self.grid.advance(1)
         for other in self.grid.heads:
             self.grid.network.cut(lagging.name, other.name)
-        self.grid.network.reset(lagging.name)  # or the first of what it misses would be on its way
+        self.grid.network.reset(lagging.name)  # drop entries that are already in flight
         self.run_(self.client.remove("/gone"))
         self.grid.advance(10)
         for number in range(120):
@@ -197,11 +201,13 @@ class WithContents(CatchingUpCase):
     log_sizes = LogSizes(segment_bytes=2000, recent_entries=8, checkpoint_entries=20, segments=10)
 
     def change(self, number: int) -> None:
-        """Without contents, below which the log is not cut."""
+        """Make a change without inline data, which would prevent log truncation."""
         self.run_(self.client.mkdir(f"/f{number}"))
 
     def test_while_they_come(self) -> None:
-        """Short files would soon fill the log that is kept for it: they go elsewhere meanwhile."""
+        """Small files are not stored inline during a snapshot transfer, as they would fill the
+        log.
+        """
         name = self.fall_behind()
         self.patch(state_transfer, "PIECE_BYTES", 200)
         for other in self.grid.heads:
@@ -215,8 +221,9 @@ class WithContents(CatchingUpCase):
         self.assertGreater(self.log_of(name).applied_index, 240)
 
     def test_log_kept(self) -> None:
-        """The log is not cut below contents that nobody took yet; once it is too long the state has
-        them."""
+        """Unflushed inline data stays in the log, and moves to the database if the log gets too
+        long.
+        """
         for machine in self.grid.chunk_servers:
             machine.kill()
         leader = self.grid.leader()
@@ -237,8 +244,10 @@ class WithContents(CatchingUpCase):
         self.assertEqual(self.read("/a"), b"short")
 
     def fill_disks(self) -> tuple[list[HeadLog], int]:
-        """The heads' logs, long after their disks got nearly full; and where a short file came that
-        no chunk server takes."""
+        """Write an inline file that cannot be flushed, nearly fill the heads' disks, and log more.
+
+        :return: the heads' logs, and the log index of the inline file.
+        """
         for machine in self.grid.chunk_servers:
             machine.kill()
         self.put("/a", b"short")
@@ -254,13 +263,15 @@ class WithContents(CatchingUpCase):
         return logs, log_index
 
     def test_little_room(self) -> None:
-        """On a disk that gets full the log is not kept for them."""
+        """On a nearly full disk, the log is truncated even if it holds unflushed inline data."""
         logs, log_index = self.fill_disks()
         self.assertFalse(any(log._journal.is_too_long for log in logs))
         self.assertGreater(min(log._journal.first_index for log in logs), log_index)
 
     def test_no_room(self) -> None:
-        """Where they do not fit into the state the log keeps them, and the heads go on."""
+        """If inline data does not fit in the database, the log retains it and the heads keep
+        running.
+        """
         full = sqlite3.OperationalError("database or disk is full")
         self.patch(InlineStore, "write", Mock(side_effect=full))
         logs, log_index = self.fill_disks()
@@ -268,8 +279,10 @@ class WithContents(CatchingUpCase):
         self.assertLessEqual(max(log._journal.first_index for log in logs), log_index)
 
     def test_room_for_the_log(self) -> None:
-        """They are not written there either where the log might find no room beside them; nor for a
-        backup."""
+        """Inline data is not moved to the database if that could leave no space for the log.
+
+        This also applies when a backup is requested.
+        """
         self.patch(head_log, "INLINE_SPACE_FACTOR", disk_space.RESERVE_BYTES)
         self.patch(InlineStore, "write", Mock(side_effect=AssertionError))
         logs, log_index = self.fill_disks()

@@ -1,4 +1,4 @@
-"""Heads of two releases beside each other."""
+"""Test rolling upgrades, in which heads of two releases run side by side."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.grid.multi_head_case import HeadsCase
 
 
 class Upgrading(HeadsCase):
-    """At first all heads say what those of the first release do."""
+    """A grid in which all heads initially identify themselves as the first release."""
 
     def setUp(self) -> None:
         self.old = {f"head-{number}" for number in range(1, 5)}
@@ -47,7 +47,7 @@ class Upgrading(HeadsCase):
     def turn(
         self, turn: Callable[[RollingUpgrade], Awaitable[None]]
     ) -> Callable[[RollingUpgrade], Awaitable[None]]:
-        """Old heads raise no level."""
+        """Wrap the upgrade worker so that old heads never raise the feature level."""
 
         async def unless_old(upgrade: RollingUpgrade) -> None:
             if upgrade._election.me.name not in self.old:
@@ -56,11 +56,11 @@ class Upgrading(HeadsCase):
         return unless_old
 
     def level(self, machine: Machine) -> int:
-        """As it is in this head's state."""
+        """Return the feature level in a head's database."""
         return self.node(machine)._namespace.registers().level
 
     def client_level(self) -> int:
-        """As a client that comes now is told."""
+        """Return the feature level that a newly connected client sees."""
         client = self.new_client("late")
         session = self.run_(client.access.session.opened())
         self.run_(client.close())
@@ -73,7 +73,7 @@ class Upgrading(HeadsCase):
         self.grid.advance(5)
 
     def test_raised_when_all_know(self) -> None:
-        """The level waits for the last head, and for one that is away."""
+        """The feature level is raised only when every head is upgraded and reachable."""
         one, two, three = self.grid.heads
         self.upgrade(one)
         self.upgrade(three)
@@ -96,7 +96,9 @@ class Upgrading(HeadsCase):
         self.assertEqual(self.client_level(), LATEST)
 
     def test_too_early(self) -> None:
-        """What an old head does not know is refused, by the name of that head, and works later."""
+        """A change that an old head does not support fails, naming that head, until it is
+        upgraded.
+        """
         self.patch(levels, "FIELDS", {"Command.make_folder": LATEST})
         levels._has_gated_fields.cache_clear()
         self.addCleanup(levels._has_gated_fields.cache_clear)
@@ -114,8 +116,10 @@ class Upgrading(HeadsCase):
             self.assertEqual(self.names(head), ["/a"])
 
     def test_copies_and_conditions(self) -> None:
-        """A copy is read and written meanwhile. A condition is no change without one: it names the
-        head that would not look at it."""
+        """During an upgrade, copies fall back to reading and writing, and conditions are refused.
+
+        The error names the head that would ignore the condition.
+        """
         self.run_(self.client.write_bytes("/f", b"1"))
         with self.assertRaises(UnsupportedVersion):
             self.run_(self.client.remove("/f", if_version=1))
@@ -133,8 +137,10 @@ class Upgrading(HeadsCase):
         self.run_(self.client.write_bytes("/both", b"2", if_version=version))
 
     def test_attributes(self) -> None:
-        """A folder can be stored meanwhile, without permissions and links, which is said once; a
-        second run adds them when all heads know them."""
+        """During an upgrade, a folder upload omits modes and symbolic links and warns once.
+
+        A second upload adds them after all heads are upgraded.
+        """
         self.upgrade(self.grid.heads[0])
         self.run_(self.operator.hand_over("head-1"))
         self.grid.advance(2)
@@ -183,7 +189,9 @@ class Upgrading(HeadsCase):
         self.assertEqual((found["d/f"], found["link"], told), (("file", 0o600), ("link", None), []))
 
     def test_old_one_comes_later(self) -> None:
-        """It gets no vote, and nothing of a log or state that it would misread."""
+        """An old head added after the upgrade gets no vote, log or snapshot until it is
+        upgraded.
+        """
         for machine in self.grid.heads:
             self.upgrade(machine)
         self.assertEqual(self.level(self.leader()), LATEST)

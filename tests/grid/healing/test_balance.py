@@ -1,4 +1,4 @@
-"""Replicas that are too many go, and replicas move to where room is; never at a risk."""
+"""Test that surplus replicas are removed and servers are rebalanced without risking data."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ MIB = 1024 * 1024
 
 class SurplusCase(GridCase):
     def replicas(self) -> int:
-        """On all disks together."""
+        """Return the total number of replicas on all disks."""
         return sum(len(self.stored_chunks(one)) for one in self.grid.chunk_servers)
 
     def fill(self, files: int) -> None:
@@ -33,7 +33,7 @@ class SurplusCase(GridCase):
 
 class Surplus(SurplusCase):
     def come_back(self) -> Machine:
-        """A server is away until all was made anew without it, and comes back with its data."""
+        """Kill a server, wait for re-replication, and restart it with its data."""
         self.fill(10)
         machine = self.grid.machine("chunk-1")
         machine.kill()
@@ -44,7 +44,7 @@ class Surplus(SurplusCase):
         return machine
 
     def test_server_returns(self) -> None:
-        """What was made anew meanwhile is one too many when a server comes back; it goes."""
+        """The surplus replicas are removed when a server returns after re-replication."""
         self.come_back()
         self.until(30)
         for number in range(10):
@@ -52,8 +52,7 @@ class Surplus(SurplusCase):
             self.assertEqual(len(self.holders(f"/f{number}")), 3)
 
     def test_damaged_meanwhile(self) -> None:
-        """No replica goes while one of those that stay is bad: that is found first, and healed
-        from the others."""
+        """A surplus replica is not removed while another one is corrupt; the repair comes first."""
         self.come_back()
         for number in range(10):
             holders = self.holders(f"/f{number}")
@@ -66,7 +65,7 @@ class Surplus(SurplusCase):
             self.assertGreaterEqual(len(self.holders(f"/f{number}")), 3)
 
     def test_not_before_all_reported(self) -> None:
-        """While a server has not told this leader what it has, nothing is taken away (R17)."""
+        """No replica is removed until every server has reported to the current leader (R17)."""
         self.come_back()
         self.grid.head.kill()
         self.grid.network.isolate("chunk-5")
@@ -103,7 +102,9 @@ class Uneven(SurplusCase):
         return sorted(len(self.stored_chunks(one)) for one in self.grid.chunk_servers)
 
     def test_by_itself(self) -> None:
-        """A new server is filled, after a while and until it is within the band; then it stops."""
+        """After a delay, a new server is filled until it is within the band, and then moves
+        stop.
+        """
         new = self.join()
         self.grid.advance(20)
         self.assertEqual(len(self.stored_chunks(new)), 0)
@@ -112,7 +113,7 @@ class Uneven(SurplusCase):
         work = [one.kind for one in self.status().work]
         self.assertEqual(work, [])
         mean = 120 / 5
-        band = 0.03 * 160  # of 160 chunks that a server has room for
+        band = 0.03 * 160  # each server has space for 160 chunks
         for count in self.spread():
             self.assertLessEqual(abs(count - mean), band + 1)
         settled = self.spread()
@@ -123,14 +124,14 @@ class Uneven(SurplusCase):
             self.assertEqual(len(self.holders(f"/f{number}")), 3)
 
     def test_a_wish_beyond_the_servers(self) -> None:
-        """A file that wants more replicas than there are servers keeps nothing else from moving."""
+        """A file that needs more replicas than there are servers does not block rebalancing."""
         new = self.join()
         self.put("/wish", b"x" * 100, replication=6)
         self.grid.advance(150)
         self.assertGreater(len(self.stored_chunks(new)), 10)
 
     def test_ordered(self) -> None:
-        """An operator need not wait; the status shows how far it is."""
+        """An operator can start rebalancing at once, and the status shows its progress."""
         new = self.join()
         operator = self.new_client("operator", role=Role.OPERATOR)
         self.run_(operator.balance())
@@ -143,7 +144,7 @@ class Uneven(SurplusCase):
         self.until(120)
 
     def test_nothing_can_move(self) -> None:
-        """Where racks and replicas allow no move, it ends all the same, and says so."""
+        """Rebalancing ends, and leaves the status, if the placement rules allow no move."""
         self.patch(replica_table, "MAX_SCANNED", 10)
         self.patch(replica_table, "MAX_ROWS", 8)
         for machine in self.grid.chunk_servers[1:]:
@@ -161,7 +162,9 @@ class Uneven(SurplusCase):
         self.assertEqual([one.kind for one in self.status().work], [])
 
     def test_back_a_moment_ago(self) -> None:
-        """Chunks may be moved from servers at which repair has not looked since they came."""
+        """Rebalancing can move chunks from servers that repair has not scanned since they
+        joined.
+        """
         self.join()
         self.grid.advance(2)
         head = self.grid.head.node
@@ -174,7 +177,7 @@ class Uneven(SurplusCase):
         self.until(120)
 
     def test_interrupted(self) -> None:
-        """A server that dies in the middle of it leaves no chunk with too few replicas for long."""
+        """If a server dies during rebalancing, all chunks soon regain full redundancy."""
         new = self.join()
         operator = self.new_client("operator", role=Role.OPERATOR)
         self.run_(operator.balance())

@@ -1,4 +1,4 @@
-"""Several disks in a chunk server: one that fails is a partial failure, not a dead server."""
+"""Test disk failures on chunk servers: a failed disk is a partial failure, not a dead server."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class DiskCase(GridCase):
         return len(self.ids_on(machine, folder))
 
     def unmount(self, folder: str) -> None:
-        """Its disk is gone, and what is left is the empty folder under the mount point."""
+        """Unmount a disk, which leaves only its empty mount point."""
         self.victim.disk.unmount(folder)
 
     def mount(self, folder: str) -> None:
@@ -72,15 +72,17 @@ class Several(DiskCase):
     disks = 3
 
     def test_spread(self) -> None:
-        """Chunks go to all disks of a server."""
+        """Chunks are spread over the disks of a server."""
         for machine in self.grid.chunk_servers:
             used = [self.chunks_on(machine, one) for one in ("/data", "/disk-2", "/disk-3")]
             self.assertGreaterEqual(sum(count > 0 for count in used), 2, used)
         self.assertEqual(len(self.shown().disks), 3)
 
     def test_lost_mount(self) -> None:
-        """An empty folder under a mount point is a missing disk: only what was on it is made anew,
-        the server stays, and the disk is taken back with its chunks when it returns."""
+        """An empty mount point counts as a missing disk, whose chunks alone are re-replicated.
+
+        The server stays live, and uses the disk and its chunks again once it is remounted.
+        """
         self.assertGreater(self.chunks_on(self.victim, "/disk-2"), 0)
         on_disk = self.chunks_on(self.victim, "/disk-2")
         self.unmount("/disk-2")
@@ -100,8 +102,11 @@ class Several(DiskCase):
         self.all_readable()
 
     def test_removed_meanwhile(self) -> None:
-        """What was removed while a disk was away goes when it is back, however much it is: nobody
-        is asked, as the log has not forgotten it."""
+        """Chunks removed while a disk was missing are deleted when it returns, however many they
+        are.
+
+        No operator confirmation is needed, because the heads still have their tombstones.
+        """
         self.patch(garbage_collector, "MAX_UNEXPLAINED", 0)
         disk = max("/disk-2", "/disk-3", key=lambda one: self.chunks_on(self.victim, one))
         self.assertGreater(self.chunks_on(self.victim, disk), 0)
@@ -115,7 +120,9 @@ class Several(DiskCase):
         self.assertEqual(self.chunks_on(self.victim, disk), 0)
 
     def test_lost_as_it_returns(self) -> None:
-        """A disk that goes again while it is read has no replicas that count."""
+        """The replicas of a disk that disappears again while it is being scanned are not
+        counted.
+        """
         self.unmount("/disk-2")
         self.grid.advance(4)
         assert isinstance(self.victim.node, ChunkServer)
@@ -134,7 +141,9 @@ class Several(DiskCase):
         self.assertEqual({chunk_id.hex() for chunk_id in counted}, {*here})
 
     def test_returns_slowly(self) -> None:
-        """A disk with many chunks, which take long to tell of, is not taken for a stalled one."""
+        """A returning disk that takes long to report its chunks is not mistaken for a stalled
+        disk.
+        """
         self.unmount("/disk-2")
         self.grid.advance(4)
         assert isinstance(self.victim.node, ChunkServer)
@@ -149,9 +158,9 @@ class Several(DiskCase):
         self.assertEqual(self.shown().reason, "")
 
     def test_back_before_it_was_forgotten(self) -> None:
-        """A disk that stalls for a moment has all its chunks again, however many they are."""
+        """A disk that recovers while its chunks are still being withdrawn regains all of them."""
         for number in range(30):
-            self.put(f"/small{number}", b"x%d" % number)  # they are read last from a disk
+            self.put(f"/small{number}", b"x%d" % number)  # small chunks are scanned last
         for number in range(12):
             self.put(f"/more{number}", content(CHUNK, number))
         assert isinstance(self.victim.node, ChunkServer)
@@ -169,7 +178,7 @@ class Several(DiskCase):
         self.assertEqual(set(volume.store.ids()) - set(node._inventory.ids()), set())
 
     def test_missing_at_start(self) -> None:
-        """A server starts without a disk that is missing, and says so."""
+        """A server starts without a missing disk, and reports it in the status."""
         self.grid.wait(self.victim.stop())
         self.unmount("/disk-3")
         self.grid.wait(self.victim.start())
@@ -179,8 +188,7 @@ class Several(DiskCase):
         self.all_readable()
 
     def test_read_only(self) -> None:
-        """A disk that cannot be written is written no more, and read all the same; the writers do
-        not notice."""
+        """A disk that refuses writes stays readable, and writers see no error."""
         self.victim.disk.fail_next("create", errno.EROFS, times=1)
         for number in range(6):
             self.put(f"/more{number}", content(CHUNK, 100 + number))
@@ -190,7 +198,7 @@ class Several(DiskCase):
         self.assertEqual(self.shown().reason, "")
 
     def test_starts_read_only(self) -> None:
-        """A further disk that can only be read as the server starts keeps what it has."""
+        """A secondary disk that is read-only at startup keeps its chunks and gets no new ones."""
         before = self.chunks_on(self.victim, "/disk-2")
         self.assertGreater(before, 0)
         self.grid.advance(2)
@@ -210,7 +218,7 @@ class Several(DiskCase):
         self.assertEqual(self.shown().reason, "")
 
     def test_restart(self) -> None:
-        """After a restart everything is where it was."""
+        """A server finds the chunks on all its disks after a restart."""
         self.grid.advance(2)
         chunks = self.shown().chunks
         self.victim.kill()
@@ -221,7 +229,7 @@ class Several(DiskCase):
 
 
 class Few(DiskCase):
-    """As many servers as replicas: what a lost disk held is made anew on the same server."""
+    """A grid with as many servers as replicas, so a lost disk is repaired on the same server."""
 
     disks = 3
     chunk_servers = 3
@@ -230,7 +238,9 @@ class Few(DiskCase):
         return {one: self.chunks_on(self.victim, one) for one in ("/data", "/disk-2", "/disk-3")}
 
     def test_lies_there_once(self) -> None:
-        """When the disk is back, nothing stays on two disks; and all that is removed is gone."""
+        """When a lost disk returns, duplicate replicas are dropped, and removal leaves none
+        behind.
+        """
         before = self.on_disks()
         self.unmount("/disk-2")
         self.grid.advance(4)
@@ -246,7 +256,7 @@ class Few(DiskCase):
         self.assertEqual(sum(self.on_disks().values()), 0)
 
     def test_the_other_disk_is_lost(self) -> None:
-        """While a chunk lies on two disks one of them may go."""
+        """A server can lose another disk while it holds duplicates of chunks on two disks."""
         self.unmount("/disk-2")
         self.grid.advance(4)
         self.until_healthy(30)
@@ -261,7 +271,7 @@ class Few(DiskCase):
         self.all_readable()
 
     def test_restart_between(self) -> None:
-        """A server that restarts with a chunk on two disks keeps it on one."""
+        """A server that restarts with a chunk on two disks keeps only one replica."""
         self.unmount("/disk-2")
         self.grid.advance(4)
         self.until_healthy(30)
@@ -274,7 +284,7 @@ class Few(DiskCase):
 
 
 class LastGoodReplica(DiskCase):
-    """The one replica that can be reached is damaged, and the other is on a disk that is lost."""
+    """A chunk whose only reachable replica is corrupt, and whose other one is on a lost disk."""
 
     disks = 2
     chunk_servers = 2
@@ -288,7 +298,7 @@ class LastGoodReplica(DiskCase):
         self.folder = next(one for one in self.victim.folders if self.chunks_on(self.victim, one))
 
     def is_not_lost(self) -> None:
-        """A reader is told of the disk, and has the file once the disk is back."""
+        """Assert that reads report the lost disk, and succeed once it is remounted."""
         hasty = self.new_client("client-2", timeout_seconds=2)
         for _ in range(2):
             with self.assertRaises(Unavailable) as raised:
@@ -300,12 +310,12 @@ class LastGoodReplica(DiskCase):
         self.assertEqual(self.manifest("/f").lost_disks, [])
 
     def test_unmounted(self) -> None:
-        """As it is lost, whatever the head has heard of that yet."""
+        """A read reports the lost disk at once, even before the head has learned of the loss."""
         self.unmount(self.folder)
         self.is_not_lost()
 
     def test_head_restarts(self) -> None:
-        """A head that was not there when the disk went hears of it."""
+        """A restarted head learns of a disk that was lost before its restart."""
         self.unmount(self.folder)
         self.grid.advance(4)
         head = self.grid.machine("head-1")
@@ -315,7 +325,9 @@ class LastGoodReplica(DiskCase):
         self.is_not_lost()
 
     def test_down_since(self) -> None:
-        """Its server is down as well, and has said before that the disk is lost."""
+        """The chunk stays unavailable, not lost, if the server dies after reporting the lost
+        disk.
+        """
         self.unmount(self.folder)
         self.grid.advance(4)
         self.victim.kill()
@@ -328,7 +340,7 @@ class LastGoodReplica(DiskCase):
 
 class Single(DiskCase):
     def test_lost_mount(self) -> None:
-        """When its only disk is lost a server stays to say so, and has everything back with it."""
+        """A server that loses its only disk stays up to report it, and recovers when it returns."""
         self.grid.advance(2)
         chunks = self.shown().chunks
         self.unmount("/data")
@@ -343,7 +355,9 @@ class Single(DiskCase):
         self.all_readable()
 
     def test_read_only(self) -> None:
-        """A read-only file system is named, gets no new chunks, and serves what it has."""
+        """A server with a read-only file system reports it, takes no new chunks and serves
+        reads.
+        """
         self.victim.disk.fail_next("create", errno.EROFS, times=1000)
         for number in range(6):
             self.put(f"/more{number}", content(CHUNK, 100 + number))
@@ -356,8 +370,7 @@ class Single(DiskCase):
         self.assertEqual(self.shown().reason, "")
 
     def test_read_only_and_a_new_leader(self) -> None:
-        """A server that cannot store who leads serves what it has, and keeps no other from being
-        made good."""
+        """A server that cannot persist a new epoch still serves reads and does not block repair."""
         self.victim.disk.fail_next("create", errno.EROFS, times=10_000)
         (head,) = self.grid.heads
         head.kill()
@@ -375,8 +388,10 @@ class Single(DiskCase):
         self.assertEqual(self.shown().reason, "")
 
     def check_start(self, reason: str) -> None:
-        """Its disk takes nothing as it starts."""
-        self.put("/small", b"x")  # in a segment whose end is not written yet
+        """Assert that a server with an unwritable disk starts, reports ``reason`` and serves
+        reads.
+        """
+        self.put("/small", b"x")  # goes into a segment that is not yet sealed
         self.grid.advance(2)
         chunks = self.shown().chunks
         for _ in range(2):
@@ -390,7 +405,7 @@ class Single(DiskCase):
         self.assertEqual(len(self.stored_chunks(self.victim)), chunks)
         (head,) = self.grid.heads
         head.kill()
-        self.grid.wait(head.start())  # whose epoch cannot be stored
+        self.grid.wait(head.start())  # the server cannot persist the new epoch
         self.grid.advance(5)
         self.assertEqual((self.shown().state, self.shown().chunks), ("live", chunks))
         self.all_readable()
@@ -405,15 +420,19 @@ class Single(DiskCase):
         self.assertGreater(self.shown().chunks, chunks)
 
     def test_starts_read_only(self) -> None:
-        """A server whose disk can only be read serves what it has, under its old leader and under a
-        new one, and goes on as usual once the disk can be written."""
+        """A server that starts on a read-only disk serves reads, also under a new leader.
+
+        It accepts writes again once the disk is writable.
+        """
         self.victim.disk.read_only = True
         self.check_start("remount the file system read-write")
         self.victim.disk.heal()
         self.is_well_again()
 
     def test_starts_full(self) -> None:
-        """So does one on whose disk others have left no byte."""
+        """A server that starts on a completely full disk serves reads and can still delete
+        chunks.
+        """
         disk = self.victim.disk
         capacity_bytes, disk.capacity_bytes = disk.capacity_bytes, disk._used_bytes()
         self.check_start("the disk is full")
@@ -421,12 +440,12 @@ class Single(DiskCase):
         self.run_(self.client.remove("/f0"))
         self.run_(self.client.remove("/f1"))
         self.grid.advance(20)
-        self.assertLess(self.shown().chunks, chunks)  # though its leader is new
+        self.assertLess(self.shown().chunks, chunks)  # even under a new leader
         disk.capacity_bytes = capacity_bytes
         self.is_well_again()
 
     def test_lost_mount_and_a_new_leader(self) -> None:
-        """Where its disk is lost all that was on it is made anew."""
+        """A new leader re-replicates all chunks of a server whose only disk is lost."""
         self.unmount("/data")
         (head,) = self.grid.heads
         head.kill()

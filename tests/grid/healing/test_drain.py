@@ -1,4 +1,4 @@
-"""Draining: servers that are emptied before they are switched off, at no risk."""
+"""Test draining, which moves the chunks off a server so that it can be shut down safely."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ class DrainCase(GridCase):
         return next(one.state for one in self.leaders_status().chunk_servers if one.name == name)
 
     def leaders_status(self) -> Status:
-        """A head that just started answers without knowing who leads."""
+        """Return the status once it names a leader, which a newly started head may not know yet."""
         for _ in range(20):
             status = self.status()
             if status.leader:
@@ -45,7 +45,9 @@ class DrainCase(GridCase):
         return len([name for name in self.holders(path) if name != gone])
 
     def until(self, name: str, state: str, seconds: float = 60.0) -> None:
-        """Let time pass until the server has the state; no chunk is ever short meanwhile."""
+        """Advance time until a server reaches ``state``, asserting that no chunk is
+        under-replicated.
+        """
         begun = self.grid.clock.seconds()
         while self.state(name) != state:
             counts = self.leaders_status().chunks
@@ -59,7 +61,9 @@ class Draining(DrainCase):
     settings = {"collection_grace_seconds": 5}
 
     def test_long_count(self) -> None:
-        """To count what servers hold may take longer than a client waits for one answer."""
+        """A dry run succeeds even if counting the chunks takes longer than one request's
+        timeout.
+        """
         self.fill(16)
         head = self.grid.machine("head-1").node
         assert isinstance(head, Head) and head._leadership is not None
@@ -81,8 +85,7 @@ class Draining(DrainCase):
         self.assertEqual(found, held)
 
     def test_drain(self) -> None:
-        """A server is emptied without a chunk ever having fewer replicas, and is then safe to
-        switch off: nothing has to be repaired."""
+        """A drain never reduces redundancy, and stopping the drained server triggers no repair."""
         self.fill()
         (left,) = self.drain("chunk-1", dry_run=True)
         self.assertEqual((self.state("chunk-1"), left["blockers"]), ("live", []))
@@ -102,7 +105,7 @@ class Draining(DrainCase):
         self.assertEqual(self.state("chunk-1"), "drained")
 
     def test_no_new_chunks(self) -> None:
-        """A server that is to leave gets nothing new; once it may stay, it does again."""
+        """A draining server gets no new chunks until the drain is undone."""
         self.drain("chunk-1", "chunk-2")
         self.fill(6)
         for number in range(6):
@@ -114,7 +117,7 @@ class Draining(DrainCase):
         self.assertIn("chunk-1", {one for n in range(6, 30) for one in self.holders(f"/f{n}")})
 
     def test_rack(self) -> None:
-        """A rack is drained as its servers are."""
+        """Draining a rack drains each of its servers."""
         self.fill(4)
         found = self.drain("rack:dc1/r1")
         self.assertEqual([one["server"] for one in found], ["chunk-1", "chunk-4"])
@@ -122,7 +125,7 @@ class Draining(DrainCase):
         self.until("chunk-4", "drained")
 
     def test_told(self) -> None:
-        """The story says who was to leave, who may be switched off, and who stays after all."""
+        """The event log records when a drain starts, completes and is undone."""
         self.drain("chunk-1")
         self.until("chunk-1", "drained")
         self.drain("chunk-1", undo=True)
@@ -131,7 +134,7 @@ class Draining(DrainCase):
         self.assertEqual(told[-3:], ["draining", "drained", "stays"])
 
     def test_open_upload(self) -> None:
-        """An upload that began before goes on; until it ended, the server is not drained."""
+        """An upload that started before a drain continues, and the drain waits for it to finish."""
         writer = self.run_(self.client.open_write("/f"))
         data = content(3 * CHUNK)
         self.run_(writer.write(data[: 2 * CHUNK]))
@@ -150,8 +153,10 @@ class Draining(DrainCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_upload_given_up(self) -> None:
-        """What a client stored and gave up holds no server back while the client lives on, and has
-        another upload under way: it is taken away."""
+        """The chunks of an aborted upload are collected and do not block a drain.
+
+        This holds even while the same client has another upload in progress.
+        """
         given_up = self.run_(self.client.open_write("/given up"))
         self.run_(given_up.write(content(3 * CHUNK)))
         self.grid.advance(1)
@@ -168,7 +173,7 @@ class Draining(DrainCase):
         self.assertEqual(len(self.all_stored()), 3)
 
     def test_under_load(self) -> None:
-        """Files that are written all the time do not keep a server from being drained."""
+        """Continuous writes do not prevent a drain from completing."""
         self.fill()
         self.drain("chunk-1")
         for number in range(100):
@@ -178,7 +183,7 @@ class Draining(DrainCase):
         self.assertEqual(self.state("chunk-1"), "drained")
 
     def test_too_few_servers(self) -> None:
-        """Where too few servers would stay, the dry run says so, and it is never called drained."""
+        """If too few servers would remain, the dry run says so and the drain never completes."""
         self.fill(3)
         names = ("chunk-1", "chunk-2", "chunk-3")
         found = self.drain(*names, dry_run=True)
@@ -196,7 +201,7 @@ class Draining(DrainCase):
             self.assertIn("2 servers would remain", work.waits_for)
 
     def test_who_may(self) -> None:
-        """Only an operator drains, and only what there is."""
+        """Only an operator can drain, and unknown servers and racks are rejected."""
         with self.assertRaises(NotPermitted):
             self.run_(self.client.drain("chunk-1"))
         for target in ("chunk-9", "rack:dc2", "rack:dc1/r", "rack:"):
@@ -205,7 +210,9 @@ class Draining(DrainCase):
         self.assertEqual(self.state("chunk-1"), "live")
 
     def test_last_replica(self) -> None:
-        """What is left on draining servers alone is not missing: it can be read."""
+        """A chunk whose only replica is on a draining server is readable and not counted as
+        missing.
+        """
         self.put("/f", content(CHUNK))
         leaving, *others = self.holders("/f")
         self.drain(*(one.name for one in self.grid.chunk_servers if one.name not in others))
@@ -218,12 +225,13 @@ class Draining(DrainCase):
         self.assertEqual(self.read("/f"), content(CHUNK))
 
     def test_another_may_be_gone(self) -> None:
-        """While another server is suspect none is safe to switch off: what went there may be
-        gone."""
+        """No server counts as drained while another is suspect, since moved replicas may be
+        lost.
+        """
         self.fill()
         self.drain("chunk-1")
         self.grid.advance(4)
-        self.assertEqual(self.state("chunk-1"), "draining")  # just to be sure that nothing comes
+        self.assertEqual(self.state("chunk-1"), "draining")  # still waiting for late writes
         lost = self.grid.machine("chunk-2")
         lost.kill()
         while self.state(lost.name) != "dead":
@@ -240,7 +248,7 @@ class Draining(DrainCase):
         self.assertIn("their replicas may be lost: chunk-3", waiting.waits_for)
 
     def test_dies_while_draining(self) -> None:
-        """A server that dies half drained is repaired as any other; what it left is not lost."""
+        """A server that dies while draining is repaired like any other dead server."""
         self.fill()
         self.drain("chunk-1")
         self.grid.advance(0.2)
@@ -254,8 +262,7 @@ class Absent(DrainCase):
     settings = {"collection_grace_seconds": 5}
 
     def test_after_another_left(self) -> None:
-        """A server that was drained and switched off is missed by nobody: others can be drained,
-        and what is removed afterwards is forgotten."""
+        """A drained server that is shut down blocks neither other drains nor tombstone removal."""
         self.fill()
         (removed,) = self.manifest("/f0").chunks
         self.drain("chunk-1")
@@ -271,7 +278,7 @@ class Absent(DrainCase):
         self.until("chunk-2", "drained")
 
     def test_another_is_dead(self) -> None:
-        """Nor does one that is dead, and may come back with what was removed meanwhile."""
+        """A dead server does not block a drain, even if it may still hold removed chunks."""
         self.fill()
         self.grid.machine("chunk-1").kill()
         self.grid.advance(20)
@@ -281,8 +288,9 @@ class Absent(DrainCase):
         self.until("chunk-2", "drained")
 
     def test_never_comes_back(self) -> None:
-        """A dead server can be written off once all that it held is elsewhere; should it come back
-        after all, it can stay."""
+        """A dead server counts as drained once its chunks are re-replicated, and may still
+        rejoin.
+        """
         self.fill()
         (removed,) = self.manifest("/f0").chunks
         self.grid.machine("chunk-1").kill()
@@ -305,7 +313,7 @@ class Absent(DrainCase):
         self.assertNotIn(removed.chunk.id.hex(), self.stored_chunks(self.grid.machine("chunk-1")))
 
     def test_may_have_what_is_missing(self) -> None:
-        """A dead server is not written off while a chunk is missing: it may have it."""
+        """A dead server does not count as drained while it may hold a missing chunk."""
         self.fill(3)
         holders = self.holders("/f0")
         for name in holders:
@@ -327,7 +335,7 @@ class Failover(DrainCase):
     heads = 3
 
     def test_outlives_the_leader(self) -> None:
-        """A drain goes on under the next leader, and after all heads were restarted."""
+        """A drain survives a failover and a restart of all heads."""
         self.fill()
         self.drain("chunk-1")
         leader = self.grid.leader()
@@ -348,10 +356,10 @@ class Failover(DrainCase):
 
 
 class Uploads(DrainCase):
-    """What is stored and published nowhere is waited for as long as by default."""
+    """Drains with the default grace period for unpublished chunks."""
 
     def test_open_upload_beside_strays(self) -> None:
-        """Chunks that a client left behind do not hide those of an upload that goes on."""
+        """Chunks of an aborted upload do not hide those of an upload in progress from a drain."""
         other = self.new_client("client-9")
         given_up = self.run_(other.open_write("/given up"))
         self.run_(given_up.write(content(5 * CHUNK)))
@@ -363,7 +371,7 @@ class Uploads(DrainCase):
         writer = self.run_(self.client.open_write("/f", replication=1))
         data = content(2 * CHUNK, 7)
         self.run_(writer.write(data))
-        self.run_(writer.write(b"more"))  # so that what was before it is stored
+        self.run_(writer.write(b"more"))  # forces the preceding chunks to be stored
         self.grid.advance(2)
         there = [
             one.name

@@ -1,4 +1,4 @@
-"""What if, and why: what people are told of the grid's redundancy is what then happens."""
+"""Test that the what-if and explain reports describe the grid's redundancy accurately."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class WhatIf(GridCase):
         return self.run_(self.client.what_if(*down))
 
     def test_comes_true(self) -> None:
-        """What is said of two servers is what happens when they are gone."""
+        """The forecast for losing two servers matches the actual placement of the replicas."""
         for number in range(12):
             self.put(f"/f{number}", content(CHUNK, number), replication=2 if number % 2 else 3)
         self.put("/one", content(10), replication=1)
@@ -38,14 +38,14 @@ class WhatIf(GridCase):
         self.assertEqual(found["repair"]["bytes"], copies)
         self.assertTrue(found["writable"] and found["repair"]["fits"])
         self.assertEqual(found["repair"]["full_redundancy"], not unreadable)
-        # Both are held back for. What is on its last replica is copied four times as fast.
+        # Losing two servers incurs the repair delay. Last replicas are copied four times as fast.
         rate = 200 * 1024 * 1024 * found["servers_left"]
         seconds = 5 + 15 + (copies - 0.75 * len(single) * CHUNK) / rate
         self.assertGreater(len(single), 0)
         self.assertAlmostEqual(found["repair"]["seconds"], seconds)
 
     def test_racks(self) -> None:
-        """Racks mean their servers; those that do not exist are refused."""
+        """A rack name expands to its servers, and an unknown rack is rejected."""
         self.put("/f", b"x")
         self.assertEqual(self.what_if("rack:dc1/r1")["down"], ["chunk-1", "chunk-4"])
         self.assertEqual(len(self.what_if("rack:dc1", "chunk-1")["down"]), 5)
@@ -53,7 +53,7 @@ class WhatIf(GridCase):
             self.what_if("rack:dc1/r9")
 
     def test_no_more_writes(self) -> None:
-        """With fewer servers than min_replicas nothing that wants two could be written."""
+        """The forecast reports that writes would fail with fewer servers than min_replicas."""
         self.put("/f", b"x")
         self.put("/one", b"x", replication=1)
         found = self.what_if("chunk-1", "chunk-2", "chunk-3", "chunk-4")
@@ -62,10 +62,10 @@ class WhatIf(GridCase):
         self.assertFalse(found["repair"]["full_redundancy"])
 
     def test_many_copies(self) -> None:
-        """An answer ends where it names enough files, and what follows is asked for."""
+        """A forecast that affects many files is paginated, and the client fetches every page."""
         self.patch(forecast, "FILES_PER_ANSWER", 2)
         self.put("/f0", content(2 * CHUNK))
-        self.grid.advance(2)  # copies share chunks once the log has that level
+        self.grid.advance(2)  # copies share chunks only at a later feature level
         for number in range(1, 5):
             self.run_(self.client.copy("/f0", f"/f{number}"))
         found = self.what_if("rack:dc1")
@@ -73,14 +73,14 @@ class WhatIf(GridCase):
         self.assertEqual(found["unreadable"], [f"/f{number}" for number in range(5)])
 
     def test_trash_and_shared(self) -> None:
-        """A chunk that several versions name affects all of them; removed ones have no path."""
+        """Losing a shared chunk affects every version that uses it; trashed ones have no path."""
         self.put("/f", content(CHUNK))
         self.run_(self.client.append("/f", b"more"))
         found = self.what_if(*self.holders("/f"))
         self.assertEqual(found["unreadable"], ["", "/f"])
 
     def test_empty(self) -> None:
-        """Where nothing is stored nothing can be lost."""
+        """The forecast for an empty grid shows no loss and no repair."""
         found = self.what_if("rack:dc1")
         self.assertEqual((found["chunks"], found["unreadable"]), (0, []))
         self.assertEqual(found["repair"]["seconds"], 0)
@@ -93,7 +93,7 @@ class Explain(GridCase):
         return self.run_(explain(self.client, path))
 
     def test_healthy(self) -> None:
-        """Each chunk is told with its servers, racks, and what it survives."""
+        """Explain lists the replicas of each chunk and how many servers and racks it can lose."""
         self.put("/f", content(CHUNK + 10))
         found = self.explain("/f")
         self.assertEqual([chunk["length"] for chunk in found["chunks"]], [CHUNK, 10])
@@ -107,7 +107,7 @@ class Explain(GridCase):
             self.assertEqual({one["state"] for one in chunk["replicas"]}, {"good"})
 
     def test_lost_server(self) -> None:
-        """What a dead server takes away is said."""
+        """Explain reports an unavailable replica and the repair that will follow."""
         self.put("/f", content(CHUNK))
         holder = self.holders("/f")[0]
         self.grid.machine(holder).kill()
@@ -119,7 +119,9 @@ class Explain(GridCase):
         self.assertIn("repair will create 1 of the 3 replicas", why)
 
     def test_survival_is_true(self) -> None:
-        """A chunk that survives two servers is read when two are gone, and not when three are."""
+        """A chunk said to survive the loss of two servers is readable without two, but not
+        three.
+        """
         self.put("/f", content(CHUNK))
         holders = self.holders("/f")
         self.assertEqual(self.explain("/f")["chunks"][0]["survives"]["servers"], 2)
@@ -133,6 +135,6 @@ class Explain(GridCase):
         self.run_(hurried.close())
 
     def test_folder(self) -> None:
-        """A folder has no chunks to explain."""
+        """Explaining a folder raises IsAFolder."""
         with self.assertRaises(IsAFolder):
             self.explain("/")

@@ -1,4 +1,4 @@
-"""Collecting what nothing refers to: what must not be in its way, and what waits for a person."""
+"""Test garbage collection: what must not block it, and when it needs operator confirmation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,9 @@ class Collecting(GridCase):
     settings = {"trash_seconds": 0, "collection_grace_seconds": 5}
 
     def test_dead_server(self) -> None:
-        """What a dead server may still hold keeps nothing else from being removed."""
+        """Chunks that a dead server may still hold do not block the collection of other
+        replicas.
+        """
         self.patch(garbage_collector, "CHUNKS_PER_TICK", 2)
         self.put("/f", content(8 * CHUNK))
         self.grid.chunk_servers[0].kill()
@@ -28,7 +30,7 @@ class Collecting(GridCase):
         self.assertEqual(self.all_stored(), set())
 
     def test_behind_a_long_upload(self) -> None:
-        """Many chunks that have to stay are looked at a few at a time, and hide no others."""
+        """The many chunks of a long upload are scanned in batches and do not starve collection."""
         self.patch(garbage_collector, "CHUNKS_PER_TICK", 3)
         long = self.run_(self.client.open_write("/long"))
         self.run_(long.write(content(20 * CHUNK)))
@@ -44,7 +46,7 @@ class Collecting(GridCase):
         self.assertEqual(len(self.all_stored()), 20)
 
     def test_many_given_up(self) -> None:
-        """More given up at once than anybody can explain is kept until a person lets it go."""
+        """Too many unexplained chunks are kept until an operator discards them."""
         self.patch(garbage_collector, "MAX_UNEXPLAINED", 1)
         writer = self.run_(self.client.open_write("/given up"))
         self.run_(writer.write(content(5 * CHUNK)))
@@ -72,7 +74,7 @@ class Followers(GridCase):
     heads = 3
 
     def test_forget_too(self) -> None:
-        """What was removed while a server was away takes no memory for good, at any head."""
+        """No head permanently keeps track of chunks that were removed while a server was down."""
         for number in range(10):
             self.put(f"/f{number}", content(CHUNK, number))
         away = self.grid.chunk_servers[0]
@@ -94,8 +96,9 @@ class Appended(GridCase):
     settings = {"trash_seconds": 0, "collection_grace_seconds": 1}
 
     def test_chunks_alone_tell_the_file(self) -> None:
-        """However often it was appended to, and though what was between is collected: without any
-        head or backup it is found whole."""
+        """An appended file can be salvaged from its chunks alone after old versions are
+        collected.
+        """
         data = content(2 * CHUNK + 100)
         self.run_(self.client.write_bytes("/log", data))
         for number in range(4):

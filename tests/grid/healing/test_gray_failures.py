@@ -1,4 +1,4 @@
-"""Servers that answer heartbeats and do not serve: found, avoided, shown, and taken back."""
+"""Test gray failures: servers that answer heartbeats but do not serve data."""
 
 from __future__ import annotations
 
@@ -30,7 +30,9 @@ class Gray(GridCase):
         super().tearDown()
 
     def read_until_suspect(self, path: str, seconds: float = 60.0) -> float:
-        """As two clients do."""
+        """Read a file with two clients until the bad server is suspect; return the seconds
+        elapsed.
+        """
         begun = self.grid.clock.seconds()
         while self.shown().state != "suspect":
             if self.grid.clock.seconds() - begun > seconds:
@@ -45,8 +47,7 @@ class Gray(GridCase):
             self.grid.network.cut(name, BAD)
 
     def test_one_client(self) -> None:
-        """What fails on the side of one client alone, however often, takes the server from nobody
-        else; and it costs that client no more than a moment now and then."""
+        """Failures that only one client sees do not make a server suspect or block that client."""
         self.grid.network.cut("client-1", BAD)
         for number in range(10):
             self.put(f"/f{number}", content(CHUNK, number))
@@ -56,12 +57,12 @@ class Gray(GridCase):
         self.assertIn(BAD, [name for number in range(10) for name in self.holders(f"/f{number}")])
 
     def test_leader(self) -> None:
-        """One client is enough where the leader meets the same when it looks for itself."""
+        """One client's complaint makes a server suspect if the leader's own probe fails too."""
         self.put("/f", content(8 * CHUNK))
         real = HostNetwork.connect
 
         async def connect(network: HostNetwork, address: Address, *others: Any, **more: Any) -> Any:
-            if address.host == BAD:  # its port for data takes nobody; its link to the head is up
+            if address.host == BAD:  # data connections fail; its link to the head stays up
                 raise Unavailable("connection refused", str(address))
             return await real(network, address, *others, **more)
 
@@ -76,8 +77,9 @@ class Gray(GridCase):
         )
 
     def test_not_read_from(self) -> None:
-        """A server that clients cannot reach is suspect soon, with the reason, and gets no new
-        chunks; once it is well it is trusted again."""
+        """A server that clients cannot reach becomes suspect and gets no chunks until it
+        recovers.
+        """
         self.put("/f", content(8 * CHUNK))
         self.cut_clients()
         self.read_until_suspect("/f")
@@ -91,7 +93,7 @@ class Gray(GridCase):
         self.assertEqual((self.shown().state, self.shown().reason), ("live", ""))
 
     def test_slow(self) -> None:
-        """A server that begins to send much later than others is found as well."""
+        """A server that responds much more slowly than the others becomes suspect."""
         self.put("/f", content(8 * CHUNK))
         for name in ("client-1", "client-2"):
             self.grid.network.weather(BAD, name).latency_seconds = 2.0
@@ -99,8 +101,10 @@ class Gray(GridCase):
         self.assertIn("on other servers", self.shown().reason)
 
     def test_peers(self) -> None:
-        """Servers that only each other cannot reach are shown so, and serve on: writers send to
-        each of them, and copies are made between others."""
+        """A server that only its peers cannot reach is reported, but stays in service.
+
+        Clients write to it directly, and repair copies between other servers.
+        """
         for one in self.grid.chunk_servers:
             if one.name != BAD:
                 self.grid.network.cut(one.name, BAD)
@@ -120,12 +124,15 @@ class Gray(GridCase):
         self.assertFalse([*self.shown().not_reached])
 
     def test_peers_fall_silent(self) -> None:
-        """Connections between servers stand still, and nobody is told: the first server of a long
-        pipeline says so before its client takes that one for silent, and nobody else is avoided."""
-        self.grid.advance(5)  # the leader has asked whom they reach, and will not soon again
+        """If links between servers stall silently, a write still gets all its replicas in seconds.
+
+        The first server of the pipeline reports the stall before the client times out on that
+        server.
+        """
+        self.grid.advance(5)  # the leader has just checked connectivity and will not soon again
         write = partial(self.client.write_bytes, data=content(CHUNK), replication=4)
         for upload in [self.begin(write(f"/f{number}")) for number in range(40)]:
-            self.grid.wait(upload)  # from now on nearly all of them are connected
+            self.grid.wait(upload)  # most servers are now connected to each other
         for here, there in permutations([one.name for one in self.grid.chunk_servers], 2):
             self.grid.network.cut(here, there, both_ways=False)
         begun = self.grid.clock.seconds()
@@ -134,8 +141,10 @@ class Gray(GridCase):
         self.assertEqual(len(self.holders("/f")), 4)
 
     def test_first_falls_silent(self) -> None:
-        """The server that takes a large chunk in is cut off in the midst of it, without a word: the
-        chunk is elsewhere within seconds, though a slow disk has longer."""
+        """A write fails over within seconds if its first server is silently cut off mid-chunk.
+
+        This is faster than the timeout for a slow disk.
+        """
         for one in self.grid.chunk_servers:
             self.grid.network.weather("client-1", one.name).bytes_per_second = 1e6
         begun = self.grid.clock.seconds()
@@ -154,7 +163,7 @@ class Gray(GridCase):
         self.assertEqual(self.read("/f"), content(4 * CHUNK))
 
     def test_better_than_none(self) -> None:
-        """Where there are too few others, a suspect gets new chunks all the same."""
+        """A suspect server still gets new chunks if there are too few other servers."""
         self.put("/f", content(8 * CHUNK))
         self.cut_clients()
         self.read_until_suspect("/f")
@@ -163,7 +172,7 @@ class Gray(GridCase):
         self.assertIn(BAD, self.holders("/six"))
 
     def test_killed_server_is_not_suspect_when_it_returns(self) -> None:
-        """A server that died and came back has nothing held against it."""
+        """A server that died and restarted is not suspect."""
         self.put("/f", content(8 * CHUNK))
         machine = self.grid.machine(BAD)
         machine.kill()

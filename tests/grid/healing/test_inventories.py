@@ -1,4 +1,4 @@
-"""Heads learn what chunk servers hold: all of it once over each link, then only what changes."""
+"""Test chunk inventories, which are sent in full once per connection and then as deltas."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.grid.multi_head_case import HeadsCase
 
 
 class Handover(HeadsCase):
-    """Another head leads, and has all lists already."""
+    """Handovers to a head that already has every inventory."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -30,7 +30,7 @@ class Handover(HeadsCase):
             self.put(f"/{number}", b"some")
 
     def hand_over(self) -> None:
-        """Right after a change of which the standbys have not heard: they are told later."""
+        """Hand over right after a write, and assert that the new leader knows every replica."""
         old = self.leader()
         self.put("/last", b"last")
         target = self.node(self.standbys()[0])._election.me
@@ -44,13 +44,13 @@ class Handover(HeadsCase):
             self.assertEqual((known, following), (held, None))
 
     def test_once(self) -> None:
-        """No list is sent anew, and the new leader knows all the same what came last."""
+        """A new leader learns the latest changes without any full inventory being sent again."""
         self.pages = 0
         self.hand_over()
         self.assertEqual(self.pages, 0)
 
     def test_earlier_release(self) -> None:
-        """Chunk servers that tell all again whatever they are asked are read again."""
+        """The full inventory is read again from chunk servers of an earlier release."""
         with mock.patch.object(HeadLinks, "flush_changes", lambda *_: False):
             self.hand_over()
         self.assertGreater(self.pages, 0)

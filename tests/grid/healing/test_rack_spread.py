@@ -1,4 +1,4 @@
-"""Replicas that came to share a rack while no other was there are spread again."""
+"""Test that replicas written to one rack are spread out when another rack becomes available."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ FILES = 6
 
 
 class SpreadCase(GridCase):
-    """Racks r1 (chunk-1, -3) and r2 (chunk-2, -4); r2 is away while files are written."""
+    """Racks r1 (chunk-1, chunk-3) and r2 (chunk-2, chunk-4); r2 is down while files are written."""
 
     chunk_servers = 4
     racks = 2
@@ -54,10 +54,11 @@ class SpreadCase(GridCase):
 
 class Spreading(SpreadCase):
     def test_rack_returns(self) -> None:
-        """Status and fsck tell what the loss of one rack would lose; then nothing is any more, and
-        no replica is left over."""
+        """Status and fsck report single-rack chunks until they are spread, which leaves no
+        surplus.
+        """
         self.write_without()
-        self.assertEqual(self.status().chunks.in_one_rack, 0)  # there is no other one
+        self.assertEqual(self.status().chunks.in_one_rack, 0)  # no other rack is available
         self.come_back()
         status = self.status()
         self.assertEqual((status.condition, status.chunks.in_one_rack), ("yellow", FILES))
@@ -75,7 +76,7 @@ class Spreading(SpreadCase):
         self.assertEqual(self.found(), [])
 
     def test_next_leader(self) -> None:
-        """A head that was not there when it happened makes it good as well."""
+        """A restarted head spreads replicas that were written to one rack before its restart."""
         self.write_without()
         self.grid.head.kill()
         self.come_back()
@@ -85,7 +86,9 @@ class Spreading(SpreadCase):
             self.assertEqual(len(self.racks_of(f"/f{number}")), 2)
 
     def test_policy(self) -> None:
-        """Folders that ask for other servers only are left alone, until they ask for more."""
+        """Replicas in a folder with the spread "host" stay in one rack until that policy is
+        unset.
+        """
         operator = self.new_client("operator", role=Role.OPERATOR)
         self.run_(self.client.mkdir("/videos"))
         self.run_(operator.set_policy("/videos", spread=SPREAD_HOST))
@@ -100,8 +103,10 @@ class Spreading(SpreadCase):
         self.run_(operator.close())
 
     def test_many_policies(self) -> None:
-        """However many folders get one in a row, chunks are not looked through as often: nothing is
-        collected or drained before that is over."""
+        """Many policy changes in a row do not each cause a scan of all chunks.
+
+        Garbage collection and drains have to wait for those scans.
+        """
         self.patch(redundancy, "SCAN_PAGE", 1)
         self.put("/f", content(3 * CHUNK))
         self.grid.advance(5)
@@ -119,7 +124,9 @@ class FullRack(SpreadCase):
     sections = {"balance": BalanceSettings(band_percent=100)}
 
     def test_no_room(self) -> None:
-        """Where the other rack is full nothing moves, and the status says what is waited for."""
+        """If the other rack is full, nothing moves, and the status says what the work is waiting
+        for.
+        """
         self.write_without()
         for name in self.away:
             self.grid.machine(name).disk.capacity_bytes = CHUNK

@@ -1,4 +1,4 @@
-"""How the grid heals when servers go: one, several, in good order or not, and come back."""
+"""Test re-replication when one or several servers die, stop cleanly or return."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ class Maintenance(HealingCase):
     heads = 3
 
     def test_short_stop(self) -> None:
-        """A server that was stopped in good order is waited for: nothing is copied."""
+        """No replica is copied while a cleanly stopped server is down for a short time."""
         self.fill(10)
         before = self.all_copies()
         self.stop("chunk-1")
@@ -103,7 +103,10 @@ class Maintenance(HealingCase):
         self.check(10)
 
     def test_certificates(self) -> None:
-        """A warning comes 30 days ahead, and goes with the renewal: no server starts anew."""
+        """A warning appears for a certificate that expires within 30 days, and clears on renewal.
+
+        No restart is needed.
+        """
         leader = self.grid.leader()
         head = next(one for one in self.grid.heads if one is not leader)
         assert isinstance(head.node, Head)
@@ -112,13 +115,13 @@ class Maintenance(HealingCase):
             for days, expected in ((20.5, True), (365, False)):
                 expires = 1_700_000_000 + self.grid.clock.seconds() + days * 86_400
                 self.patch(node, "_certificate_expires_ms", lambda at=expires: int(at * 1000))
-                self.put("/f", b"", overwrite=True)  # heads say it with what they answer
+                self.put("/f", b"", overwrite=True)  # heads report the expiry in their replies
                 self.grid.advance(3)
                 warnings = " ".join(self.status().warnings)
                 self.assertEqual(f"certificate of {name} expires in 20 days" in warnings, expected)
 
     def test_long_stop(self) -> None:
-        """One that stays away for longer than it may is repaired like any other."""
+        """A cleanly stopped server is repaired like a dead one after the repair delay."""
         self.fill(10)
         self.stop("chunk-1")
         self.grid.advance(62)
@@ -127,7 +130,7 @@ class Maintenance(HealingCase):
             self.assertEqual(len(self.good(number)), 3)
 
     def test_no_waiting(self) -> None:
-        """An operator who knows better need not wait; others may not say so."""
+        """An operator can skip the repair delay, but other clients cannot."""
         self.fill(10)
         self.stop("chunk-1")
         with self.assertRaises(NotPermitted):
@@ -142,7 +145,7 @@ class Maintenance(HealingCase):
             self.assertEqual(len(self.good(number)), 3)
 
     def test_failover(self) -> None:
-        """The next leader knows who left; and what else dies meanwhile is repaired."""
+        """The next leader keeps waiting for a cleanly stopped server, but repairs one that dies."""
         self.fill(10)
         self.stop("chunk-1")
         leader = self.grid.leader()
@@ -167,7 +170,7 @@ class TooFewServers(HealingCase):
     chunk_servers = 3
 
     def test_waits(self) -> None:
-        """Nobody is told that repair goes on where there is nowhere to put a replica."""
+        """The status shows that repair is waiting if no server can take another replica."""
         self.fill(3)
         self.kill("chunk-1")
         self.grid.advance(9)
@@ -186,7 +189,9 @@ class MassVanishing(HealingCase):
         self.assertTrue(self.on_both and self.on_one)
 
     def test_two_of_five(self) -> None:
-        """What was on both is repaired at once; the rest waits for them, but not for ever."""
+        """If two servers die, chunks that were on both get a copy at once; the rest wait for a
+        delay.
+        """
         self.kill("chunk-1", "chunk-2")
         self.grid.advance(9)
         for number in self.on_both:
@@ -200,7 +205,7 @@ class MassVanishing(HealingCase):
         self.check(20)
 
     def test_one_returns(self) -> None:
-        """Where one comes back, the rest is repaired without further waiting."""
+        """The repair delay ends as soon as one of two dead servers returns."""
         self.kill("chunk-1", "chunk-2")
         self.grid.advance(9)
         self.grid.wait(self.grid.machine("chunk-2").start())
@@ -208,7 +213,7 @@ class MassVanishing(HealingCase):
         self.check(20)
 
     def test_told_to_go_on(self) -> None:
-        """Where a person says so, nothing waits."""
+        """An operator can skip the repair delay after two servers die."""
         self.kill("chunk-1", "chunk-2")
         self.grid.advance(8)
         operator = self.new_client("operator", role=Role.OPERATOR)
@@ -217,7 +222,7 @@ class MassVanishing(HealingCase):
         self.until_healthy(6)
 
     def test_one_after_another(self) -> None:
-        """Servers that die one after the other, until three are left, are each repaired at once."""
+        """Servers that die one at a time, until three are left, are each repaired without delay."""
         for name in ("chunk-1", "chunk-2"):
             self.kill(name)
             self.grid.advance(8)
@@ -228,8 +233,9 @@ class MassVanishing(HealingCase):
             self.assertEqual(sorted(self.good(number)), ["chunk-3", "chunk-4", "chunk-5"])
 
     def test_fewer_than_replicas(self) -> None:
-        """With two servers left writes go on, and the status says that they have too few replicas;
-        when a third is back all is made whole."""
+        """With two servers left, writes succeed with a warning and are repaired when a third
+        returns.
+        """
         self.kill("chunk-1", "chunk-2", "chunk-3")
         self.grid.advance(30)
         self.put("/late", content(CHUNK, 99))
@@ -243,8 +249,7 @@ class MassVanishing(HealingCase):
 
 
 class UnderLoad(HealingCase):
-    """No error and no lost byte, whichever servers are killed amid uploads and downloads, and
-    everything is fully redundant again by itself."""
+    """Servers killed during transfers cause no errors or data loss, and redundancy is restored."""
 
     TRANSFERS = 64
 
@@ -262,7 +267,7 @@ class UnderLoad(HealingCase):
             self.until_healthy(30)
 
     def test_one_after_the_other(self) -> None:
-        """Until only three are left."""
+        """Transfers survive servers dying one at a time until three are left."""
         self.lose("chunk-4")
         self.lose("chunk-2")
 
@@ -294,14 +299,14 @@ class Yielding(HealingCase):
     sections = {"repair": RepairSettings(mib_per_second=100)}
 
     def test_clients_first(self) -> None:
-        """While a client reads, replicas are made slowly."""
+        """Repair is throttled while a client is reading."""
         self.patch(throttle, "YIELDING_BYTES_PER_SECOND", CHUNK)
         self.fill(100)
         undisturbed = self.heal("chunk-1", reading=False)
         self.assertGreater(self.heal("chunk-2", reading=True), 2 * undisturbed)
 
     def heal(self, name: str, *, reading: bool) -> float:
-        """Lose a server, and get it back afterwards; how long making replicas took."""
+        """Kill a server and later restart it; return the seconds that re-replication took."""
         paths = cycle([f"/f{number}" for number in range(100)])
 
         def while_short(is_short: bool) -> float:
@@ -323,7 +328,7 @@ class Yielding(HealingCase):
 
 class ReadBack(HealingCase):
     def test_bad_copy(self) -> None:
-        """A copy that is not on the disk as it should be never counts: it is made anew."""
+        """A new replica that fails read-back verification is quarantined and copied again."""
         self.put("/f0", content(CHUNK, 0))
         holders = self.good(0)
         damaged: list[str] = []
@@ -355,7 +360,9 @@ class BadSource(HealingCase):
     racks = 1
 
     def heal(self, code: int) -> None:
-        """One of three holders dies, and of the other two one cannot open its replica."""
+        """Kill one of three holders, make a second fail to open its replica, and wait for
+        repair.
+        """
         self.put("/f0", content(CHUNK, 0))
         chunk_id = self.manifest("/f0").chunks[0].chunk.id.hex()
         dead, *others = self.good(0)
@@ -375,11 +382,11 @@ class BadSource(HealingCase):
         self.assertEqual(self.read("/f0"), content(CHUNK, 0))
 
     def test_cannot_open(self) -> None:
-        """What a source fails at is no reason not to ask the next one."""
+        """Repair tries the next source if one source cannot open its replica."""
         self.heal(errno.EMFILE)
 
     def test_damaged_file_system(self) -> None:
-        """A file that its file system cannot open is a damaged replica, and is made anew."""
+        """A replica that a corrupt file system cannot open counts as damaged and is replaced."""
         self.heal(errno.EUCLEAN)
 
 
@@ -387,15 +394,16 @@ class DamagedAndShort(HealingCase):
     chunk_servers = 3
 
     def test_replaced_where_it_was(self) -> None:
-        """Once a damaged replica is made anew on its own server, a chunk is short of what else it
-        lacks, and not corrupt any more."""
+        """A chunk whose corrupt replica is replaced in place counts as under-replicated, not
+        corrupt.
+        """
         self.put("/f0", content(CHUNK, 0))
         dead, bad, _ = self.good(0)
         self.kill(dead)
         operator = self.new_client("operator", role=Role.OPERATOR)
         self.grid.advance(10)
         self.flip("/f0", bad, offset=3)
-        for _ in range(9):  # one of them comes upon it
+        for _ in range(9):  # one of these reads hits the corrupt replica
             self.assertEqual(self.read("/f0"), content(CHUNK, 0))
         self.run_(operator.repair_now())
         self.grid.advance(10)
@@ -435,14 +443,14 @@ class Together(HealingCase):
             self.assertEqual(len(set(self.holders(name)) - {"chunk-1"}), 3)
 
     def test_questions(self) -> None:
-        """Small chunks are copied many at a time, each with what it says of its file."""
+        """Small chunks are re-replicated in batches."""
         lost = len(self.stored_chunks(self.grid.machine("chunk-1")))
         self.heal()
         self.assertEqual(sum(self.questions), lost)
         self.assertLess(len(self.questions), lost / 2)
 
     def test_one_is_bad(self) -> None:
-        """One that its source has damaged comes from another; the others come all the same."""
+        """A corrupt chunk in a batch is fetched from another source without failing the batch."""
         victim = next(name for name in self.names if "chunk-1" in self.holders(name))
         source = next(name for name in self.holders(victim) if name != "chunk-1")
         for name in self.names:
@@ -453,7 +461,7 @@ class Together(HealingCase):
         self.assertGreater(len(quarantined), 0)
 
     def test_source_is_silent(self) -> None:
-        """What a source does not give in time comes from another one."""
+        """Chunks that a source does not deliver in time are fetched from another source."""
         victim = next(name for name in self.names if "chunk-1" in self.holders(name))
         source = next(name for name in self.holders(victim) if name != "chunk-1")
         others = [one.name for one in self.grid.chunk_servers if one.name != source]
@@ -466,7 +474,7 @@ class Returning(HealingCase):
     sections = {"repair": RepairSettings(mib_per_second=1)}
 
     def test_planned_copies_are_void(self) -> None:
-        """What was to be copied is not, once the server that had it is back."""
+        """Planned copies are cancelled when the server that held the replicas returns."""
         self.fill(30)
         self.kill("chunk-1")
         lost = len(self.stored_chunks(self.grid.machine("chunk-1")))

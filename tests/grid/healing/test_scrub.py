@@ -1,4 +1,4 @@
-"""Rot: it is found by reading everything back, and healed, without anybody asking."""
+"""Test scrubbing, which finds and repairs bit rot by reading back every replica."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ class Rot(GridCase):
     settings = {"collection_grace_seconds": 5, "trash_seconds": 0}
 
     def test_healed_unread(self) -> None:
-        """A flipped byte that nobody reads is found within the deadline, and healed."""
+        """A corrupt byte that no client reads is found within the scrub period and repaired."""
         data = content(3 * CHUNK)
         self.put("/f", data)
         victim = self.holders("/f", 1)[0]
@@ -25,7 +25,7 @@ class Rot(GridCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_everything_is_verified(self) -> None:
-        """Once the deadline is over, each replica has been read back since it came."""
+        """Every replica has been verified by the end of the scrub period."""
         for number in range(10):
             self.put(f"/f{number}", content(1000, number))
         self.grid.advance(10)
@@ -36,7 +36,7 @@ class Rot(GridCase):
             self.assertGreater(server.scrubbed.oldest_verified_ms, 0)
 
     def test_worn_out_sector(self) -> None:
-        """A replica that the disk cannot read is made anew as well."""
+        """A replica with an unreadable sector is quarantined and replaced."""
         self.put("/f", content(CHUNK))
         victim = self.holders("/f")[0]
         chunk_id = self.manifest("/f").chunks[0].chunk.id.hex()
@@ -51,7 +51,7 @@ class Never(GridCase):
     sections = {"scrub": ScrubSettings(days=0.0)}
 
     def test_never(self) -> None:
-        """With 0 days nothing is read by itself."""
+        """A scrub period of 0 days disables scrubbing."""
         self.put("/f", content(CHUNK))
         self.grid.advance(60)
         servers = self.status().chunk_servers
