@@ -1,4 +1,4 @@
-"""Two transports joined in memory: what TLS tests run over instead of ports."""
+"""A pair of in-memory transports, which the TLS tests use instead of sockets."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 FULL_BYTES = 64 * 1024
-"""As Twisted's TCP transports: a producer is paused while more than this waits."""
+"""The buffer size above which the producer is paused, as in Twisted's TCP transports."""
 
 
 @implementer(ITransport, IConsumer, IPushProducer)
 class Wire:
-    """One end. Everything written waits until :func:`pump` carries it over."""
+    """One end of a connection. Written data is buffered until :func:`pump` delivers it."""
 
     def __init__(self, port: int) -> None:
         self.waiting = bytearray()
@@ -90,7 +90,7 @@ def join(one: IProtocol, other: IProtocol, port: int = 9) -> tuple[Wire, Wire]:
 
 
 def pump(one: Wire, other: Wire) -> None:
-    """Carry bytes over, and then ends, until nothing moves."""
+    """Deliver buffered data, and then disconnections, until nothing is pending."""
     while _carry(one, other) or _carry(other, one) or _end(one, other):
         pass
 

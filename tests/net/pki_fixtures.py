@@ -1,4 +1,4 @@
-"""Two authorities and what they issued, made once for all tests."""
+"""Two certificate authorities and their certificates, created once for all tests."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ DAY = 86400.0
 
 
 def long_ago() -> float:
-    """When the authority was made."""
+    """Return the time at which the authority was created."""
     return time.time() - 500 * DAY
 
 
 def last_year() -> float:
-    """When the expired certificate was still good."""
+    """Return a time at which the expired certificate was still valid."""
     return time.time() - 390 * DAY
 
 
 @cache
 def folder() -> Path:
-    """Holds ours/ and theirs/, authorities of one grid id, and NAME.pem of each certificate."""
+    """Return a folder with two authorities for one grid id (ours/, theirs/) and NAME.pem files."""
     root = Path(tempfile.mkdtemp(dir="."))
     Authority.create(root / "ours", GRID_ID, wall_seconds=long_ago)
     Authority.create(root / "theirs", GRID_ID)
@@ -47,7 +47,7 @@ def folder() -> Path:
 
 
 def credentials(name: str) -> Credentials:
-    """Of head-1, alice, stranger (of the other authority) or old (expired)."""
+    """Return the credentials of head-1, alice, stranger (other authority) or old (expired)."""
     root = folder()
     authority = root / ("theirs" if name == "stranger" else "ours") / "ca.pem"
     wall_seconds = last_year if name == "old" else time.time
@@ -56,7 +56,7 @@ def credentials(name: str) -> Credentials:
 
 @cache
 def nameless() -> SSL.Context:
-    """For a peer whose certificate is of our authority and names nobody."""
+    """Return a TLS context whose certificate is from our authority but has no identity."""
     ours = folder() / "ours"
     authority = x509.load_pem_x509_certificate((ours / "ca.pem").read_bytes())
     authority_key = load_pem_private_key((ours / "ca.key").read_bytes(), None)
@@ -76,7 +76,7 @@ def nameless() -> SSL.Context:
 
 @cache
 def credulous_stranger() -> SSL.Context:
-    """For a peer with a certificate of the other authority that trusts everybody."""
+    """Return a TLS context that has the other authority's certificate and trusts any peer."""
     context = SSL.Context(SSL.TLS_METHOD)
     context.use_certificate_file(str(folder() / "stranger.pem"))
     context.use_privatekey_file(str(folder() / "stranger.pem"))

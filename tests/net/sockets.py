@@ -1,4 +1,4 @@
-"""Pairs of real sockets under a reactor that turns only when a test says so."""
+"""Real socket pairs driven by a reactor that the test steps manually."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from twisted.python.failure import Failure
 
 
 class Turner(Clock):
-    """The part of a reactor that descriptors ask for."""
+    """The subset of a reactor that file descriptors need."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -33,7 +33,7 @@ class Turner(Clock):
         self.writers.discard(writer)
 
     def turn(self) -> bool:
-        """Serve whoever is ready; returns whether anybody was."""
+        """Service the ready descriptors, and return whether there were any."""
         self.advance(0)
         readable, writable, _ = select.select(self.readers, self.writers, (), 0)
         for descriptor in readable:
@@ -45,7 +45,7 @@ class Turner(Clock):
         return bool(readable or writable)
 
     def settle(self) -> None:
-        """Turn until nothing moves."""
+        """Iterate until no descriptor is ready."""
         while self.turn():
             pass
         self.advance(0)
@@ -65,7 +65,7 @@ class Tcp(Connection):
 
 
 def attach(turner: Turner, end: socket.socket, protocol: IProtocol) -> None:
-    """Let a protocol have one end of a pair, as a port or a connector would."""
+    """Connect a protocol to one end of a socket pair, as a port or a connector would."""
     transport = Tcp(end, protocol, turner)  # type: ignore[arg-type]  # no whole IReactorFDSet
     transport.connected = 1
     transport.startReading()
@@ -73,7 +73,7 @@ def attach(turner: Turner, end: socket.socket, protocol: IProtocol) -> None:
 
 
 def pair(buffer_bytes: int = 0) -> tuple[socket.socket, socket.socket]:
-    """Two sockets joined, with small buffers in the kernel where that is asked for."""
+    """Return a connected socket pair, optionally with small kernel send buffers."""
     ends = socket.socketpair()
     for end in ends:
         end.setblocking(False)

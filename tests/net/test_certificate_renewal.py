@@ -1,4 +1,4 @@
-"""Certificates renew themselves: in time, in one step, and only where somebody signs them."""
+"""Tests for automatic certificate renewal."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Renewing(SynchronousTestCase):
         self.ahead = timedelta()
 
     def begin(self, days: int) -> None:
-        """With a new certificate of so many days."""
+        """Start renewal with a new certificate that is valid for `days` days."""
         self.days = days
         self.file = Path(self.mktemp())
         self.authority.issue(Role.CHUNK, "chunk-1", days=days).write(self.file)
@@ -49,7 +49,7 @@ class Renewing(SynchronousTestCase):
         return self.born + self.clock.seconds()
 
     async def answer(self, request: Renew) -> Renewed:
-        """As heads do."""
+        """Sign a renewal request as a head would."""
         self.asked.append(request)
         if self.refusal is not None:
             raise self.refusal
@@ -63,12 +63,12 @@ class Renewing(SynchronousTestCase):
         return Renewed(certificates=[one.public_bytes(Encoding.DER) for one in chain])
 
     def pass_days(self, days: float) -> None:
-        """In steps, as time does."""
+        """Advance the clock by `days` days in small steps."""
         for _ in range(round(days * DAY / STEP_SECONDS)):
             self.clock.advance(STEP_SECONDS)
 
     def test_in_time(self) -> None:
-        """Once two thirds of its life are over it is replaced, and taken up; and so on for ever."""
+        """Each certificate is replaced and reloaded after two thirds of its lifetime."""
         self.begin(days=30)
         self.pass_days(19)
         self.assertEqual(len(self.asked), 0)
@@ -85,8 +85,8 @@ class Renewing(SynchronousTestCase):
         self.assertEqual(len(self.asked), 4)
         self.assertEqual(self.file.stat().st_mode & 0o777, 0o600)
 
-    def test_of_one_day(self) -> None:
-        """A short one is renewed every sixteen hours, and not all the time."""
+    def test_one_day_certificate(self) -> None:
+        """A one-day certificate is renewed every sixteen hours, not continuously."""
         self.begin(days=1)
         self.pass_days(0.6)
         self.assertEqual(len(self.asked), 0)
@@ -94,18 +94,20 @@ class Renewing(SynchronousTestCase):
         self.assertEqual(len(self.asked), 3)
 
     def test_refused(self) -> None:
-        """Where heads sign nothing the old one stays; the log says so once, and it asks on."""
+        """If the heads refuse, the old certificate is kept, one event is logged, and retries go
+        on.
+        """
         self.refusal = NotPermitted("the heads of this grid sign no certificates")
         with capturedLogs() as logs:
             self.begin(days=30)
             before = self.file.read_bytes()
             self.pass_days(21)
-        self.assertIn(len(self.asked), range(22, 27))  # of a day
+        self.assertIn(len(self.asked), range(22, 27))  # in one day
         self.assertEqual(len([one for one in logs if one["log_namespace"].endswith("renewal")]), 1)
         self.assertEqual(self.file.read_bytes(), before)
 
     def test_head_ahead(self) -> None:
-        """What is good only some day does not replace what is good today."""
+        """A certificate that is not yet valid does not replace a valid one."""
         self.ahead = timedelta(days=3)
         self.begin(days=30)
         before = self.file.read_bytes()
@@ -116,14 +118,14 @@ class Renewing(SynchronousTestCase):
         self.pass_days(0.1)
         self.assertNotEqual(self.file.read_bytes(), before)
 
-    def test_ended(self) -> None:
-        """One that has ended opens nothing: nobody is asked any more."""
+    def test_expired(self) -> None:
+        """No renewal is requested once the certificate has expired."""
         self.begin(days=30)
         self.clock.advance(31 * DAY)
         self.assertEqual(self.asked, [])
 
     def test_stopped(self) -> None:
-        """Nothing goes on after the end."""
+        """Stopping leaves no timers."""
         self.begin(days=30)
         self.successResultOf(Deferred.fromCoroutine(self.renewal.stop()))
         self.assertEqual(self.clock.getDelayedCalls(), [])

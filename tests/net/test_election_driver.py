@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.net.election_driver`: what it does with the effects of an election."""
+"""Tests for :mod:`filegrid.net.election_driver`, which carries out an election's effects."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ from tests.head.manual_threads import SteppedThreads, runtime_of
 A, B, C = (Member(name, b"1") for name in ("head-1", "head-2", "head-3"))
 TIMING = Timing(lease_seconds=1.0)
 STANDS_SECONDS = TIMING.grant_seconds + TIMING.settle_seconds
-"""After its start."""
+"""The time from startup until a head stands for election."""
 
 
 class Electorate:
@@ -48,7 +48,7 @@ class Electorate:
 
 
 class Part:
-    """Notes what it is told."""
+    """A participant that records its callbacks."""
 
     def __init__(self) -> None:
         self.told: list[tuple[object, ...]] = []
@@ -67,7 +67,7 @@ class Part:
 
 
 class FakeLink:
-    """What is said over it, with what was on stable storage at that moment."""
+    """A link that records each message with the ballot that was durable when it was sent."""
 
     def __init__(self, case: CouncilTests, to: Member) -> None:
         self.gate = SendGate()
@@ -116,7 +116,9 @@ class CouncilTests(unittest.SynchronousTestCase):
         return [(to, stored) for to, message, stored in self.said if isinstance(message, kind)]
 
     def test_silent_at_the_start(self) -> None:
-        """It neither votes nor stands for one lease times the bound after its start (R5)."""
+        """After startup, a head neither votes nor stands for one lease times the clock bound
+        (R5).
+        """
         self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(9, 9))))
         self.clock.advance(STANDS_SECONDS - 0.01)
         self.assertEqual(self.said, [])
@@ -135,7 +137,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(BallotFile(self.disk, "/node/ballot").read(), Ballot(4, B))
 
     def test_broken_link(self) -> None:
-        """A member whose link is gone is not waited for; the vote of one that is left is enough."""
+        """A candidate does not wait for a disconnected member; the remaining one is enough."""
         del self.links[B]
         self.clock.advance(STANDS_SECONDS)
         self.clock.advance(0)
@@ -143,7 +145,9 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(self.messages(VoteRequest), [(C, Ballot(2, A))])
 
     def test_own_vote(self) -> None:
-        """So is its own, before it asks others for theirs; and it leads only with a majority."""
+        """A candidate persists its own vote before requesting others, and needs a majority to
+        lead.
+        """
         self.clock.advance(STANDS_SECONDS)
         self.threads.stepped = True
         self.election_driver.handle(Received(B, PreVote(2)))
@@ -163,7 +167,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(self.part.told, [("lead", 2), ("step down", 2)])
 
     def test_paused(self) -> None:
-        """A leader that was stopped past its lease learns of it before anything else is asked."""
+        """A leader that was paused past its lease stops serving before any timer runs."""
         self.test_leads()
         self.clock.rightNow += 5  # no timer ran
         self.assertFalse(self.election_driver.may_serve())
@@ -171,7 +175,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(self.part.told[-1], ("step down", 2))
 
     def test_leads(self) -> None:
-        """With votes and grants it leads and serves."""
+        """A candidate with a majority of votes and lease grants may serve."""
         self.clock.advance(STANDS_SECONDS)
         self.election_driver.handle(Received(B, PreVote(2)))
         self.election_driver.handle(Received(C, PreVote(2)))
@@ -180,7 +184,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertTrue(self.election_driver.may_serve())
 
     def test_follow(self) -> None:
-        """It grants the lease of a new epoch only once that epoch is stored, and then obeys."""
+        """A follower grants a lease and obeys the leader only after persisting the new epoch."""
         self.threads.stepped = True
         self.election_driver.handle(Received(B, Coordinator(7, 1, 0)))
         self.assertEqual(self.said, [])
@@ -193,7 +197,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(self.part.told, [("follow", "head-2", 7)])
 
     def test_disk_fails(self) -> None:
-        """Where a vote cannot be stored nobody is told of it, and the process ends (R16)."""
+        """A vote that cannot be persisted is not sent, and the error is fatal (R16)."""
         self.clock.advance(STANDS_SECONDS)
         self.disk.fail_next("datasync", errno.EIO)
         self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))
@@ -201,7 +205,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual([type(error) for error in self.fatal], [DiskFailed])
 
     def test_disk_full(self) -> None:
-        """Nor where the disk is full: it votes once there is room."""
+        """On a full disk, the vote is delayed until there is free space."""
         self.clock.advance(STANDS_SECONDS)
         disk, capacity_bytes = self.disk, self.disk.capacity_bytes
         disk.capacity_bytes = 1
@@ -213,7 +217,9 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(self.messages(Vote), [(B, Ballot(4, B))])
 
     def test_shorter_log(self) -> None:
-        """A vote goes only to a candidate whose log is at least as long as ours is by now."""
+        """A vote goes only to a candidate whose log is at least as long as the voter's current
+        log.
+        """
         self.clock.advance(STANDS_SECONDS)
         self.electorate.position = LogPosition(1, 6)
         self.election_driver.log_moved()
@@ -223,7 +229,7 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.messages(Vote)), 1)
 
     def test_stopped(self) -> None:
-        """Once stopped it says nothing any more, and leaves no timer behind."""
+        """A stopped driver sends no messages and leaves no timers."""
         self.successResultOf(Deferred.fromCoroutine(self.election_driver.stop()))
         self.clock.advance(60)
         self.election_driver.handle(Received(B, VoteRequest(4, LogPosition(1, 5))))

@@ -1,4 +1,4 @@
-"""The real runtime's threads, clock and parts."""
+"""Tests for the threads and the clock of the real runtime."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ from filegrid.net.reactor import (
 from tests.net.pki_fixtures import credentials
 
 PATIENCE_SECONDS = 10.0
-"""For a thread that answers in microseconds; only a failing test waits for it."""
+"""The timeout for thread results. Only a failing test waits this long."""
 
 
 class Inbox:
-    """As much of a reactor as threads need: calls from them wait until they are taken."""
+    """A minimal reactor that queues calls from threads until the test runs them."""
 
     def __init__(self) -> None:
         self._calls: queue.Queue[Callable[[], object]] = queue.Queue()
@@ -59,15 +59,15 @@ class ThreadsTests(SynchronousTestCase):
         self.assertNotEqual(self.successResultOf(good), threading.get_ident())
         self.failureResultOf(bad, ValueError)
 
-    def test_together(self) -> None:
-        """The pool's threads work at the same time."""
+    def test_concurrent(self) -> None:
+        """The pool's threads run concurrently."""
         both = threading.Barrier(2, timeout=PATIENCE_SECONDS)
         results = [self.threads.run(both.wait) for _ in range(2)]
         self.inbox.wait_for(*results)
         self.assertEqual({self.successResultOf(result) for result in results}, {0, 1})
 
-    def test_more(self) -> None:
-        """Where all threads hang, others do what waits and what comes."""
+    def test_more_threads(self) -> None:
+        """If all threads hang, `more` adds threads that run queued and new work."""
         over = threading.Event()
         self.addCleanup(over.set)  # before the threads are stopped
         hanging = [self.threads.run(over.wait, PATIENCE_SECONDS) for _ in range(2)]
@@ -78,7 +78,7 @@ class ThreadsTests(SynchronousTestCase):
         self.assertFalse(any(one.called for one in hanging))
 
     def test_lane(self) -> None:
-        """A lane does its work in order, in one thread, and its name always means that lane."""
+        """A lane runs its work in order in one thread, and a name always maps to the same lane."""
         done: list[tuple[int, int]] = []
 
         def work(number: int) -> None:
@@ -92,7 +92,7 @@ class ThreadsTests(SynchronousTestCase):
         self.assertEqual(len({thread for _, thread in done}), 1)
 
     def test_no_thread(self) -> None:
-        """Where the system gives no more threads nothing was done, and later all is well again."""
+        """If a thread cannot be started, the call fails with Busy and later calls succeed."""
         for threads in (self.threads, self.threads.lane("votes")):
             with mock.patch.object(threading.Thread, "start", side_effect=RuntimeError("no more")):
                 self.failureResultOf(threads.run(int, "1"), Busy)
@@ -101,7 +101,7 @@ class ThreadsTests(SynchronousTestCase):
             self.assertEqual(self.successResultOf(later), 1)
 
     def test_stop(self) -> None:
-        """Stopping waits for what was asked for, and refuses what comes after."""
+        """Stopping waits for queued work and rejects new work."""
         done: list[int] = []
         lane = self.threads.lane("journal")
         results = [lane.run(done.append, number) for number in range(100)]
@@ -113,7 +113,7 @@ class ThreadsTests(SynchronousTestCase):
 
 
 class Idle(ReactorBase):
-    """A reactor that nobody has started."""
+    """A reactor that is never started."""
 
     def installWaker(self) -> None:
         pass
@@ -132,8 +132,10 @@ class RuntimeTests(SynchronousTestCase):
         inner.advance(2.0)
         self.assertEqual(fired, ["now"])
 
-    def test_whole(self) -> None:
-        """A runtime's threads end with the reactor, whose own time is left alone while in use."""
+    def test_runtime_lifecycle(self) -> None:
+        """A runtime's threads stop with the reactor, and a running reactor's clock is not
+        changed.
+        """
         reactor = MemoryReactorClock()
         runtime = make_runtime(reactor, credentials("head-1"))
         self.assertEqual(reactor.seconds(), 0.0)
@@ -142,8 +144,8 @@ class RuntimeTests(SynchronousTestCase):
             stop(*args, **named)
         self.failureResultOf(runtime.threads.run(int), Unavailable)
 
-    def test_lookups_left(self) -> None:
-        """Whoever stops does not wait for the name of a host that is still looked up."""
+    def test_stop_does_not_wait_for_dns(self) -> None:
+        """Stopping the reactor does not wait for a pending DNS lookup."""
         reactor: Any = EPollReactor()
         detach_dns_lookups(reactor)
         begun, over = threading.Event(), threading.Event()
@@ -167,8 +169,7 @@ class RuntimeTests(SynchronousTestCase):
         self.assertEqual(len(draws), 3)
 
     def test_steps_of_the_wall_clock(self) -> None:
-        """Timers fire when they are due, whenever they were made, and wherever the wall clock of
-        the machine is put meanwhile."""
+        """Timers created before or after the runtime are unaffected by wall clock changes."""
         wall, boot = time.time(), boot_seconds()
         self.patch(net_reactor, "boot_seconds", lambda: boot)
         self.patch(Idle, "seconds", lambda _: wall)

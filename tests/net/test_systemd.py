@@ -1,4 +1,4 @@
-"""A service tells systemd that it is ready, and then that it lives."""
+"""Tests for systemd readiness and watchdog notifications."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from filegrid.net.systemd import Supervisor
 
 class SupervisorTests(SynchronousTestCase):
     def setUp(self) -> None:
-        folder = tempfile.TemporaryDirectory()  # trial's own names are too long for a socket
+        folder = tempfile.TemporaryDirectory()  # trial's paths are too long for a socket
         self.addCleanup(folder.cleanup)
         self.address = str(Path(folder.name) / "notify")
         self.clock = Clock()
@@ -35,9 +35,8 @@ class SupervisorTests(SynchronousTestCase):
             except BlockingIOError:
                 return messages
 
-    def test_life(self) -> None:
-        """Signs of life begin when it is ready, come twice as often as needed, and go on until it
-        has stopped."""
+    def test_watchdog(self) -> None:
+        """Watchdog pings are sent at half the interval, from readiness until the service stops."""
         listener = self.listen(self.address)
         supervisor = Supervisor(
             self.clock,
@@ -62,8 +61,9 @@ class SupervisorTests(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_no_watchdog(self) -> None:
-        """Where systemd waits for no sign of life, or for that of another process, there is
-        none; an address without a folder is understood."""
+        """No pings are sent if the watchdog is off or for another process. Abstract sockets
+        work.
+        """
         name = f"filegrid-test-{os.getpid()}"
         listener = self.listen(f"\0{name}")
         for watchdog in (
@@ -77,8 +77,8 @@ class SupervisorTests(SynchronousTestCase):
             self.assertEqual(self.heard(listener), [b"READY=1"])
             self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_nobody_listens(self) -> None:
-        """Without systemd nothing is said; where it has gone, the service goes on."""
+    def test_no_listener(self) -> None:
+        """The service keeps running if systemd is absent or its socket is gone."""
         for environment in ({}, {"NOTIFY_SOCKET": self.address, "WATCHDOG_USEC": "60000000"}):
             supervisor = Supervisor(self.clock, environment)
             supervisor.ready()

@@ -17,7 +17,7 @@ class Shielded(unittest.SynchronousTestCase):
         return self.found
 
     def test_waited_for(self) -> None:
-        """Whoever waits gets the result, or the error."""
+        """The caller receives the result or the error."""
         step: Deferred[int] = Deferred()
         waiting = shielded(self.work(step))
         step.callback(3)
@@ -28,7 +28,7 @@ class Shielded(unittest.SynchronousTestCase):
         self.failureResultOf(waiting, Unavailable)
 
     def test_cancelled(self) -> None:
-        """Cancelling ends the waiting, and not the work."""
+        """Cancelling stops the wait but not the task."""
         step: Deferred[int] = Deferred()
         waiting = shielded(self.work(step))
         waiting.cancel()
@@ -36,8 +36,8 @@ class Shielded(unittest.SynchronousTestCase):
         step.callback(3)
         self.assertEqual(self.found, 3)
 
-    def test_fails_alone(self) -> None:
-        """What fails when nobody waits any more is logged: a bug as one, the rest in a line."""
+    def test_failure_after_cancel_is_logged(self) -> None:
+        """A failure after cancellation is logged, with a traceback only if it is unexpected."""
         for error, bugs in ((KeyError("bug"), 1), (Unavailable("away"), 0)):
             step: Deferred[int] = Deferred()
             waiting = shielded(self.work(step))
@@ -50,8 +50,8 @@ class Shielded(unittest.SynchronousTestCase):
 
 
 class Claimed(unittest.SynchronousTestCase):
-    def test_too_late(self) -> None:
-        """What comes when nobody waits any more is released, and only then."""
+    def test_result_after_cancel_is_released(self) -> None:
+        """A result is released only if it arrives after cancellation."""
         released: list[str] = []
         opening: Deferred[str] = Deferred()
         waiting = release_if_cancelled(opening, released.append)
@@ -68,7 +68,7 @@ class Claimed(unittest.SynchronousTestCase):
 
 class Loops(unittest.SynchronousTestCase):
     def test_fails_once(self) -> None:
-        """A turn that fails is told of, and others come after it."""
+        """A failed tick is logged, and the loop continues."""
         clock, turns = Clock(), []
 
         def turn() -> None:
@@ -90,7 +90,7 @@ class Loops(unittest.SynchronousTestCase):
 
 class Begun(unittest.SynchronousTestCase):
     def test_at_once(self) -> None:
-        """What never waits has ended when this returns, and leaves nothing."""
+        """A coroutine that never blocks completes synchronously, and None is returned."""
         done: list[int] = []
 
         async def work() -> None:
@@ -99,8 +99,8 @@ class Begun(unittest.SynchronousTestCase):
         self.assertIs(start_eagerly(work()), None)
         self.assertEqual(done, [1])
 
-    def test_goes_on(self) -> None:
-        """What waits goes on from there, however often, with results and with errors."""
+    def test_resumes(self) -> None:
+        """A coroutine that blocks is resumed with each result or error."""
         first: Deferred[int] = Deferred()
         second: Deferred[int] = Deferred()
 
@@ -120,7 +120,7 @@ class Begun(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(going), [1, "away"])
 
     def test_error(self) -> None:
-        """An error after the waiting is that of the whole; one before it is raised at once."""
+        """An error after blocking fails the Deferred; an earlier error is raised immediately."""
 
         async def work(step: Deferred[int] | None) -> None:
             if step is not None:
@@ -135,7 +135,7 @@ class Begun(unittest.SynchronousTestCase):
         self.assertRaises(Unavailable, start_eagerly, work(None))
 
     def test_cancelled(self) -> None:
-        """Cancelling cancels what is waited for, and the work learns of it."""
+        """Cancellation is propagated to the awaited Deferred and raised in the coroutine."""
         step: Deferred[int] = Deferred()
         found: list[str] = []
 

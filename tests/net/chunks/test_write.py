@@ -1,4 +1,4 @@
-"""How long servers of a pipeline wait for each other."""
+"""Tests for the timeouts between the servers of a write pipeline."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ from filegrid.net.chunks.write import HOP_SECONDS, max_silence_seconds
 
 
 class Silence(SynchronousTestCase):
-    def test_nearest_acts_first(self) -> None:
-        """However many servers, and however short the caller's patience: whoever is nearest to a
-        disk that hangs gives it up before anybody gives up him."""
+    def test_timeouts_shrink_along_pipeline(self) -> None:
+        """For any pipeline length and caller timeout, the server nearest to a hung disk times out
+        before those upstream.
+        """
         for servers in range(2, 12):
             for patience in (1.0, 10.0, 30.0, 600.0):
                 waits = [patience]
@@ -20,6 +21,6 @@ class Silence(SynchronousTestCase):
                     waits.append(max_silence_seconds(behind, waits[-1]))
                 self.assertTrue(all(after < 0.95 * one for one, after in pairwise(waits)), waits)
 
-    def test_slow_disks_have_their_time(self) -> None:
-        """Where the caller waits as long as he does for three replicas."""
+    def test_last_hop_gets_full_timeout(self) -> None:
+        """With the caller's timeout for three replicas, the last hop gets the full HOP_SECONDS."""
         self.assertEqual(max_silence_seconds(0, max_silence_seconds(1, 16.0)), HOP_SECONDS)

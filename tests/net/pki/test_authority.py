@@ -1,4 +1,4 @@
-"""The authority issues, renews and lists; identities are read strictly."""
+"""Tests for issuing, renewing and listing certificates, and for parsing their identities."""
 
 from __future__ import annotations
 
@@ -78,17 +78,17 @@ class IssuingTests(SynchronousTestCase):
         self.assertRaises(AlreadyExists, Authority.create, self.folder, GRID_ID)
 
     def test_grid_ids(self) -> None:
-        """A grid id that could not stand in a certificate's URI is refused."""
+        """A grid id that is not valid in a certificate's URI is rejected."""
         for bad in ("", "UPPER", "a/b", "x" * 65):
             self.assertRaises(InvalidRequest, Authority.create, Path(self.mktemp()), bad)
 
     def test_names(self) -> None:
-        """A name that could not stand in a URI or a path is refused."""
+        """A name that is not valid in a URI or a path is rejected."""
         for bad in ("", ".", "..", "a/b", "a b", "ä", "x" * 65, "a\n"):
             self.assertRaises(InvalidRequest, self.authority.issue, Role.HEAD, bad)
 
     def test_days(self) -> None:
-        """A certificate for less than a day, or past the end of the calendar, is refused."""
+        """A lifetime of less than a day, or beyond the largest date, is rejected."""
         for bad in (0, -1, 10**9):
             self.assertRaises(InvalidRequest, self.authority.issue, Role.HEAD, "h", days=bad)
 
@@ -102,7 +102,7 @@ class IssuingTests(SynchronousTestCase):
         self.assertRaises(NotPermitted, self.authority.issue, Role.HEAD, "h")
 
     def test_load_errors(self) -> None:
-        """A missing, damaged or mixed authority is named, not met as a traceback."""
+        """Loading a missing, corrupt or mismatched authority raises a FileGrid error."""
         self.assertRaises(NoSuchPath, Authority.load, Path(self.mktemp()))
         other = Authority.create(Path(self.mktemp()), GRID_ID)
         (self.folder / "ca.key").write_bytes((other.folder / "ca.key").read_bytes())
@@ -111,7 +111,7 @@ class IssuingTests(SynchronousTestCase):
         self.assertRaises(NotPermitted, Authority.load, self.folder)
 
     def test_unwritable(self) -> None:
-        """Where the file cannot be written, the error names it."""
+        """Writing a certificate to an unwritable path raises DiskFailed."""
         blocker = self.folder / "file"
         blocker.write_bytes(b"")
         issued = self.authority.issue(Role.HEAD, "h")
@@ -126,7 +126,7 @@ class RenewalTests(SynchronousTestCase):
         self.file = self.folder / "alice.pem"
 
     def test_renew(self) -> None:
-        """Renewal keeps holder and hosts, changes the key, and leaves one file and no scraps."""
+        """Renewal keeps the identity and hosts, changes the key, and leaves no temporary files."""
         hosts = ["files.example", "10.0.0.1", "::1"]
         self.authority.issue(Role.CLIENT, "alice", hosts=hosts).write(self.file)
         before = x509.load_pem_x509_certificate(self.file.read_bytes())
@@ -144,8 +144,9 @@ class RenewalTests(SynchronousTestCase):
         )
 
     def test_revoked(self) -> None:
-        """What is issued after a revocation is valid from later, also where this clock is an hour
-        behind the grid's."""
+        """A certificate issued after a revocation starts after the cutoff, even if the local clock
+        is an hour behind the grid's.
+        """
         self.assertIsNone(self.authority.newest("alice"))
         self.authority.issue(Role.CLIENT, "alice")
         newest = self.authority.newest("alice")
@@ -168,7 +169,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual((self.file.stat().st_uid, self.file.stat().st_gid), (1234, 1234))
 
     def test_group(self) -> None:
-        """A group that may read a file, as that of a service, still may once it is renewed."""
+        """Renewal preserves the file's group and its group read permission."""
         self.authority.issue(Role.HEAD, "h").write(self.file)
         self.file.chmod(0o640)
         if os.geteuid() == 0:
@@ -177,14 +178,14 @@ class RenewalTests(SynchronousTestCase):
         self.authority.renew(self.file)
         self.assertEqual((_mode(self.file), self.file.stat().st_gid), (0o640, group))
 
-    def test_not_ours(self) -> None:
-        """A certificate of another authority, and what is none, are not renewed."""
+    def test_foreign_certificate_not_renewed(self) -> None:
+        """Renewal rejects another authority's certificate, a non-certificate and a missing file."""
         self.assertRaises(NotPermitted, self.authority.renew, folder() / "stranger.pem")
         self.assertRaises(NotPermitted, self.authority.renew, self.folder / "ca.key")
         self.assertRaises(NoSuchPath, self.authority.renew, self.folder / "nothing.pem")
 
     def test_listing(self) -> None:
-        """The listing has each holder once, and says which certificates end soon or did."""
+        """The listing shows each holder once, and marks expiring and expired certificates."""
         self.authority.issue(Role.HEAD, "h", days=100)
         self.authority.issue(Role.CLIENT, "alice", days=10)
         self.authority.issue(Role.CLIENT, "alice", days=20)
@@ -200,13 +201,13 @@ class RenewalTests(SynchronousTestCase):
 
 class IdentityTests(SynchronousTestCase):
     def test_missing(self) -> None:
-        """A certificate without an identity, or with two, identifies nobody."""
+        """A certificate with no identity URI, or with two, is rejected."""
         one = f"filegrid://{GRID_ID}/head/a"
         self.assertRaises(NotPermitted, identity_of, _with_uris())
         self.assertRaises(NotPermitted, identity_of, _with_uris(one, one))
 
     def test_malformed(self) -> None:
-        """Only a whole, well-formed URI of ours is an identity."""
+        """Only a complete, well-formed filegrid:// URI is accepted as an identity."""
         for bad in (
             "https://example.org/head/a",
             "filegrid://G/head/a",
@@ -221,8 +222,8 @@ class IdentityTests(SynchronousTestCase):
 
     @given(st.text(alphabet=st.characters(codec="ascii"), max_size=20))
     @settings(max_examples=25, deadline=None, database=None)
-    def test_any_tail(self, tail: str) -> None:
-        """Whatever follows the role is either the holder's name as it stands, or refused."""
+    def test_arbitrary_name(self, tail: str) -> None:
+        """Any text after the role is either parsed verbatim as the name, or rejected."""
         certificate = _with_uris(f"filegrid://{GRID_ID}/head/{tail}")
         with contextlib.suppress(NotPermitted):
             self.assertEqual(identity_of(certificate), Identity(GRID_ID, Role.HEAD, tail))
@@ -234,7 +235,7 @@ class CommandTests(SynchronousTestCase):
         self.run_ca("init")
 
     def run_ca(self, *words: str) -> Result:
-        # Click keeps the options for help as a command was first called with them.
+        # Click caches the help option names from a command's first invocation.
         arguments = [*words, "--home", str(self.home)]
         return CliRunner().invoke(ca, arguments, **cli.context_settings)
 
@@ -245,7 +246,7 @@ class CommandTests(SynchronousTestCase):
         return found
 
     def test_issue_and_renew(self) -> None:
-        """What was issued is listed as JSON; --all gives every file in the home a new one."""
+        """Issued certificates are listed as JSON, and `renew --all` replaces those in the home."""
         self.assertEqual(self.run_ca("issue", "head", "head-1", "--days", "9").exit_code, 0)
         (before,) = self.listed()
         self.assertEqual((before["name"], before["state"]), ("head-1", "expires soon"))
@@ -257,7 +258,7 @@ class CommandTests(SynchronousTestCase):
         self.assertEqual(f"{renewed.serial_number:x}", after["serial"])
 
     def test_renew_all_but_revoked(self) -> None:
-        """--all lets nobody in again who was revoked; to name his file does."""
+        """`renew --all` skips a revoked certificate, but naming its file renews it."""
         self.run_ca("issue", "client", "alice")
         authority = Authority.load(authority_folder(self.home))
         newest = authority.newest("alice")
@@ -276,5 +277,5 @@ class CommandTests(SynchronousTestCase):
         self.assertIsInstance(self.run_ca("issue", "operator", "alice").exception, AlreadyExists)
 
     def test_usage(self) -> None:
-        """Renewing nothing in particular is a mistake of usage."""
+        """`renew` without a file or --all is a usage error."""
         self.assertEqual(self.run_ca("renew").exit_code, 2)

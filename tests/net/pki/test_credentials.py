@@ -1,4 +1,4 @@
-"""Credentials refuse bad files in one line, and take up renewed ones."""
+"""Tests for loading credentials and for reloading them after renewal."""
 
 from __future__ import annotations
 
@@ -35,20 +35,20 @@ class CredentialsTests(SynchronousTestCase):
         return text
 
     def test_good(self) -> None:
-        """Good files say who we are and until when."""
+        """Valid files provide the identity and the expiry time."""
         credentials = self.load()
         self.assertEqual(credentials.identity, Identity(GRID_ID, Role.CLIENT, "alice"))
         left = credentials.expires_at.timestamp() - time.time()
         self.assertTrue(364 * DAY < left <= 365 * DAY)
 
     def test_missing(self) -> None:
-        """A missing file is named, with the command that makes one."""
+        """The error for a missing file names the file and the fix."""
         self.file.unlink()
         text = str(self.assertRaises(NoSuchPath, self.load))
         self.assertIn(f"{self.file}: does not exist; copy the certificate", text)
 
     def test_damaged(self) -> None:
-        """A file without a certificate, or without a key, says which is missing."""
+        """The error states whether the certificate or the private key is missing."""
         whole = self.file.read_bytes()
         self.file.write_bytes(whole[:100])
         self.assertIn("no certificate", self.refusal())
@@ -56,14 +56,14 @@ class CredentialsTests(SynchronousTestCase):
         self.assertIn("no readable private key", self.refusal())
 
     def test_expired(self) -> None:
-        """An expired certificate says when it ended and how to renew it."""
+        """The error for an expired certificate gives the date and the renewal command."""
         self.use("old")
         text = self.refusal()
         self.assertIn("expired on 20", text)
         self.assertIn(f"filegrid ca renew {self.file}", text)
 
-    def test_not_yet(self) -> None:
-        """A certificate that is good only later points at the machine's clock."""
+    def test_not_yet_valid(self) -> None:
+        """The error for a certificate that is not yet valid mentions the machine's clock."""
         error = self.assertRaises(
             NotPermitted, Credentials, self.file, self.authority_file, last_year
         )
@@ -75,14 +75,14 @@ class CredentialsTests(SynchronousTestCase):
         self.assertIn("not issued by the authority", self.refusal())
 
     def test_other_key(self) -> None:
-        """A certificate with somebody else's key is refused."""
+        """A certificate with a mismatched private key is rejected."""
         pem, _, _ = self.file.read_bytes().partition(b"-----BEGIN PRIVATE")
         _, dashes, key = (folder() / "head-1.pem").read_bytes().partition(b"-----BEGIN PRIVATE")
         self.file.write_bytes(pem + dashes + key)
         self.assertIn("private key does not match", self.refusal())
 
     def test_authority_is_no_identity(self) -> None:
-        """The authority's own certificate opens nothing."""
+        """The authority's own certificate cannot be used as credentials."""
         ours = folder() / "ours"
         self.file.write_bytes((ours / "ca.pem").read_bytes() + (ours / "ca.key").read_bytes())
         self.assertRaises(NotPermitted, self.load)
@@ -97,11 +97,11 @@ class ReloadTests(SynchronousTestCase):
         self.first = self.credentials.context(0.0)
 
     def test_unchanged(self) -> None:
-        """While the files stay, so does the context."""
+        """The TLS context is reused while the files are unchanged."""
         self.assertIs(self.credentials.context(100.0), self.first)
 
     def test_renewed(self) -> None:
-        """A renewed file is taken up within a second, and not looked for more often."""
+        """A renewed file is loaded within a second, and is checked at most once a second."""
         before = self.credentials.expires_at
         self.authority.renew(self.file, days=30)
         self.assertIs(self.credentials.context(0.9), self.first)
@@ -109,13 +109,13 @@ class ReloadTests(SynchronousTestCase):
         self.assertLess(self.credentials.expires_at, before)
 
     def test_renewed_while_idle(self) -> None:
-        """Asking how long the certificate is good takes up a renewed one, as connecting does."""
+        """Querying the expiry time reloads a renewed certificate, as connecting does."""
         before = self.credentials.expires_ms(1.0)
         self.authority.renew(self.file, days=30)
         self.assertLess(self.credentials.expires_ms(2.0), before)
 
     def test_broken(self) -> None:
-        """While the new file cannot be used the old one stays, and the log says why, once."""
+        """If the new file is unusable, the old context is kept and the reason is logged once."""
         whole = self.file.read_bytes()
         self.file.write_bytes(whole[:50])
         with capturedLogs() as events:
@@ -132,7 +132,7 @@ class ReloadTests(SynchronousTestCase):
         self.assertIs(self.credentials.context(1.0), self.first)
 
     def test_other_holder(self) -> None:
-        """A file that turned into somebody else's is not taken up: a node does not change names."""
+        """A replacement certificate with a different identity is not loaded."""
         self.authority.issue(Role.CLIENT, "mallory").write(self.file)
         with capturedLogs() as events:
             self.assertIs(self.credentials.context(1.0), self.first)

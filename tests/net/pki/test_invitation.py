@@ -1,4 +1,4 @@
-"""An invitation travels as one line, and what a delegated authority signed is accepted."""
+"""Tests for the text form of invitations and for certificates signed by a delegated authority."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def invitation() -> Invitation:
 
 class Text(SynchronousTestCase):
     def test_round_trip(self) -> None:
-        """It is one word that a chat window leaves alone, and all of it comes back."""
+        """An invitation encodes as one alphanumeric word, and decodes despite added whitespace."""
         text = invitation().to_text()
         self.assertTrue(text.isalnum())
         self.assertLess(len(text), 600)
@@ -60,7 +60,7 @@ class Text(SynchronousTestCase):
     @settings(max_examples=50, deadline=None)
     @given(st.data())
     def test_damaged(self, data: st.DataObject) -> None:
-        """A letter that is wrong, missing or too many is noticed, wherever it is."""
+        """A wrong, missing or extra character is detected at any position."""
         text = invitation().to_text()
         place = data.draw(st.integers(0, len(text) - 1))
         letters = data.draw(
@@ -69,8 +69,8 @@ class Text(SynchronousTestCase):
         damaged = text[:place] + letters + text[place + 1 :]
         self.assertRaises(InvalidRequest, Invitation.from_text, damaged)
 
-    def test_something_else(self) -> None:
-        """What is no invitation at all is said to be none."""
+    def test_not_an_invitation(self) -> None:
+        """Text that is not an invitation raises InvalidRequest."""
         for text in ("", "fg1", "fg2abc", "hello", "fg1" + "z" * 5000):
             self.assertRaises(InvalidRequest, Invitation.from_text, text)
 
@@ -84,14 +84,14 @@ class Papers(SynchronousTestCase):
         return Credentials(root / "me.pem", root / "ca.pem")
 
     def test_invited(self) -> None:
-        """With an invitation alone one can show who one is, and knows the grid's own."""
+        """An invitation alone provides usable credentials and the grid's authority."""
         found = Invitation.from_text(invitation().to_text())
         credentials = self.load(found.certificate_pem, found.authority_pem())
         self.assertIs(credentials.identity.role, Role.INVITED)
         self.assertEqual(credentials.identity.grid_id, GRID_ID)
 
     def test_certified(self) -> None:
-        """A certificate that the heads signed is as good as the authority's own."""
+        """A certificate signed by the heads is accepted under their root authority only."""
         key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(timezone.utc)
         identity = Identity(GRID_ID, Role.CHUNK, "chunk-9")
         chain = delegate().certify(
@@ -104,15 +104,15 @@ class Papers(SynchronousTestCase):
         theirs = (folder() / "theirs" / "ca.pem").read_bytes()
         self.assertRaises(NotPermitted, self.load, pem.pem + pem.key_pem, theirs)
 
-    def test_no_authority(self) -> None:
-        """Who has a certificate cannot sign another with it."""
+    def test_leaf_cannot_sign(self) -> None:
+        """A leaf certificate is not accepted as the issuer of another certificate."""
         alice = x509.load_pem_x509_certificate((folder() / "alice.pem").read_bytes())
         self.assertTrue(is_chain([alice], delegate().authority))
         self.assertFalse(is_chain([alice, alice], delegate().authority))
         self.assertFalse(is_chain([invitation().certificate, alice], delegate().authority))
 
     def test_damaged_delegate(self) -> None:
-        """What does not belong together is refused before it is in the log."""
+        """A delegate with an empty, corrupt or mismatched field is rejected when it is decoded."""
         whole = delegate().to_wire()
         stranger = Authority.load(folder() / "theirs").delegate().to_wire()
         for field in ("authority", "certificate", "key"):

@@ -1,4 +1,4 @@
-"""Which service answers which request, and for whom."""
+"""Tests for the mapping of requests to handlers and permitted roles."""
 
 from __future__ import annotations
 
@@ -40,27 +40,27 @@ class LaterEcho(Echo):
 
 class Answers(SynchronousTestCase):
     def test_marked(self) -> None:
-        """What is marked is answered under the name of the request's field, for its roles."""
+        """A decorated method is registered under each request's field name, with its roles."""
         self.assertEqual(answered_by(Echo), {"stat": CLIENTS, "list": CLIENTS})
         methods = methods_of(Echo())
         self.assertEqual({name: one.roles for name, one in methods.items()}, answered_by(Echo))
 
     def test_inherited(self) -> None:
-        """A subclass answers what its base does, by its own methods where it has them."""
+        """A subclass inherits the registrations of its base, and its overrides handle them."""
         later = LaterEcho()
         self.assertEqual(answered_by(LaterEcho), answered_by(Echo))
         self.assertEqual(methods_of(later)["stat"].handle, later.look)
 
     def test_all(self) -> None:
-        """Every request of the protocol is answered by some node."""
+        """Every request in the protocol is handled by some node."""
         parts = (*HEAD, *CHUNK_SERVER, HealthNode, HeadLinks)
         answered = {name for part in parts for name in answered_by(part)}
         fields = frame_pb2.Call.DESCRIPTOR.oneofs_by_name["request"].fields
         self.assertEqual(answered, {field.name for field in fields})
 
-    def test_once(self) -> None:
-        """No two parts of one service answer the same."""
+    def test_no_duplicate_handlers(self) -> None:
+        """No two components of one service handle the same request."""
         for parts in (HEAD, (Transfers,), (ChunkServer,), (HealthNode,)):
             names = [name for part in parts for name in answered_by(part)]
             twice = {name for name in names if names.count(name) > 1}
-            self.assertLessEqual(twice, {"get_status"})  # any head, by asking the leader
+            self.assertLessEqual(twice, {"get_status"})  # a follower forwards it to the leader

@@ -1,4 +1,4 @@
-"""Connections of the data plane, lent to one transfer after the other."""
+"""Tests for the data connection pool and for dialling the heads."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ class Pool(GridCase):
             self.pool.release(self.address, link)
 
     def test_used_again(self) -> None:
-        """As many transfers at once as a moment ago need no new connection."""
+        """Recently released connections are reused instead of opening new ones."""
         links = self.lend(AT_ONCE)
         self.give_back(links)
         self.grid.advance(dial.SPARE_SECONDS / 2)
         self.assertEqual(set(self.lend(AT_ONCE)), set(links))
 
     def test_closed_in_time(self) -> None:
-        """Most are closed soon after, some are kept for longer, and none for ever."""
+        """Spare connections are closed quickly, and the rest after the idle timeout."""
         links = self.lend(AT_ONCE)
         self.give_back(links)
         self.grid.advance(dial.SPARE_SECONDS + 0.1)
@@ -52,7 +52,7 @@ class Pool(GridCase):
         self.assertEqual([link for link in links if link.alive], [])
 
     def test_bounded(self) -> None:
-        """No more are kept than anybody needs."""
+        """The pool keeps at most MAX_IDLE_PER_PEER idle connections."""
         self.patch(dial, "MAX_IDLE_PER_PEER", AT_ONCE - 2)
         links = self.lend(AT_ONCE)
         self.give_back(links)
@@ -60,8 +60,7 @@ class Pool(GridCase):
         self.assertEqual(sum(link.alive for link in links), AT_ONCE - 2)
 
     def test_cut_in_between(self) -> None:
-        """A way that is cut while a connection is being made costs no more than one that was cut
-        before."""
+        """A partition during connection setup fails within the connect timeout."""
         connect = HostNetwork.connect
 
         async def cut_then(network: HostNetwork, *how: Any, **more: Any) -> Any:
@@ -77,7 +76,7 @@ class Pool(GridCase):
         self.grid.network.rejoin("client-1")
 
     def test_new_keys(self) -> None:
-        """A connection that has carried much is not used again."""
+        """A connection that has sent MAX_KEY_BYTES is not reused."""
         (link,) = self.lend(1)
         self.patch(net_link, "MAX_KEY_BYTES", link._sent_bytes)
         self.give_back([link])
@@ -88,7 +87,7 @@ class Known(GridCase):
     chunk_servers = 1
 
     def test_two_addresses(self) -> None:
-        """A head that is dialled under two addresses is linked once, and the other says why."""
+        """A head dialled at two addresses gets one link, and the second dialler records why."""
         server = self.grid.chunk_servers[0].node
         assert isinstance(server, ChunkServer)
         head, (address,) = self.grid.heads[0].node, self.grid.head_addresses
@@ -103,7 +102,7 @@ class Known(GridCase):
         self.assertIn("a link to this head already exists", str(links[str(other)].trouble))
 
     def test_in_order(self) -> None:
-        """Heads are dialled in the order in which they were told of."""
+        """Heads are dialled in the order in which their addresses were learned."""
         made: list[Address] = []
 
         def make(address: Address) -> mock.Mock:
@@ -115,7 +114,7 @@ class Known(GridCase):
         self.assertEqual([one.port for one in made], [1, 9, 3, 7])
 
     def test_replaced_again_and_again(self) -> None:
-        """Of heads that came and went the last ones are dialled, not the first."""
+        """After many head replacements, the newest addresses and the connected head are kept."""
         head, ports = self.grid.head_addresses[0], range(1, 3 * dial.MAX_HEADS)
         diallers = self.client.access.session._heads._diallers
         for port in ports:
@@ -127,7 +126,7 @@ class Known(GridCase):
         self.assertIsNotNone(next(iter(diallers)).link)
 
     def test_unexpected_error(self) -> None:
-        """Whatever goes wrong, it is tried again."""
+        """The dialler retries after an unexpected exception."""
         server = self.grid.chunk_servers[0].node
         assert isinstance(server, ChunkServer)
         (dialler,) = server._heads._diallers
@@ -144,7 +143,7 @@ class Known(GridCase):
         self.assertIsNotNone(dialler.link)
 
     def test_new_keys(self) -> None:
-        """A kept link that has carried much is made anew, and whoever uses it goes on."""
+        """A persistent link reconnects after MAX_KEY_BYTES without failing any call."""
         (dialler,) = self.client.access.session._heads._diallers
         self.run_(self.client.mkdir("/first"))
         link = dialler.link

@@ -1,4 +1,4 @@
-"""Links whose other end is gone without a word, and those that only seem so."""
+"""Tests for keepalives, which distinguish dead peers from idle or slow ones."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ NOTICED_SECONDS = (MAX_SILENT_INTERVALS + 1) * TURN
 
 
 class Silence(test_link.LinkCase):
-    """Two ends, of which one may be gone."""
+    """Tests with both ends of a link, one of which may disappear."""
 
     def test_idle(self) -> None:
-        """A link on which nobody has anything to say stays up, and costs next to nothing."""
+        """An idle link stays up, with at most one keepalive per interval."""
         sent: list[bytes] = []
         for end in (self.near, self.far):
             send = end._protocol.ask
@@ -38,15 +38,15 @@ class Silence(test_link.LinkCase):
         self.assertLessEqual(len(sent), 100)
 
     def test_power_lost(self) -> None:
-        """A peer whose machine lost its power is given up, though nobody says so."""
+        """The link to a peer that lost power is closed, although no reset arrives."""
         self.network.crash("c", power=False)
         self.pass_time(NOTICED_SECONDS + 1)
         (error,) = self.service.down
         self.assertIsInstance(error, Unavailable)
         self.assertIn("has been silent", str(error))
 
-    def test_one_end_hears(self) -> None:
-        """A connection that ended at one side, with the way cut, ends at the other as well."""
+    def test_half_open_connection(self) -> None:
+        """If one end closes during a partition, the other end detects it and closes too."""
         self.network.cut("c", "h")
         self.near.abort(Unavailable("enough"))
         self.pass_time(1)
@@ -55,14 +55,14 @@ class Silence(test_link.LinkCase):
         self.pass_time(NOTICED_SECONDS)
         self.assertEqual(len(self.service.down), 1)
 
-    def test_only_one_end_asks(self) -> None:
-        """A peer of an earlier release asks for nothing, but it answers."""
+    def test_peer_without_keepalive(self) -> None:
+        """The link stays up with an older peer that answers keepalives but sends none."""
         self.near._keepalive.stop()
         self.pass_time(100 * TURN)
         self.assertTrue(self.far.alive)
 
     def test_long_answer(self) -> None:
-        """An end that sends for long hears from the one that takes it in."""
+        """The link stays up while a large response is sent slowly."""
         self.network.weather("h", "c").bytes_per_second = 1e5
         nodes = [values_pb2.Node(path="x" * 1000)] * 3500
         self.answer("list", lambda _: head_pb2.Listing(nodes=nodes))
@@ -72,22 +72,22 @@ class Silence(test_link.LinkCase):
 
 
 class Alone(test_link.BareCase):
-    """One end whose peer says HELLO, and then what the test says."""
+    """Tests with one end of a link, whose peer sends HELLO and then scripted bytes."""
 
     def setUp(self) -> None:
         super().setUp()
         self.link.dataReceived(encode(Frame(hello=hello_of(test_link.CLIENT))))
         self.successResultOf(self.up)
 
-    def test_question(self) -> None:
-        """The question is one that every release answers."""
+    def test_probe_is_empty_call(self) -> None:
+        """The keepalive probe is an empty call, which every release answers."""
         self.clock.pump([TURN] * 2)
         call = self.frames()[-1].call
         self.assertTrue(call.id)
         self.assertIsNone(call.WhichOneof("request"))
 
-    def test_own_sleep(self) -> None:
-        """Time in which this end did not run is nobody's silence."""
+    def test_local_pause_is_not_silence(self) -> None:
+        """Time during which this process was paused does not count as the peer's silence."""
         self.clock.pump([TURN] * MAX_SILENT_INTERVALS)
         self.clock.advance(1000)
         self.clock.pump([TURN] * (MAX_SILENT_INTERVALS - 1))
@@ -97,9 +97,8 @@ class Alone(test_link.BareCase):
 
 
 class Held(test_link.TransferCase):
-    def test_reader_that_rests(self) -> None:
-        """Whoever holds the sender of a transfer does not take that for silence; nor does the
-        sender, who has nothing left to say."""
+    def test_backpressure_is_not_silence(self) -> None:
+        """Neither end times out while the receiver applies backpressure to a transfer."""
         sink = test_link.Collected()
 
         def send(caller: Caller) -> Deferred[None]:

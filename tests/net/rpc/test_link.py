@@ -1,4 +1,4 @@
-"""Links: calls, transfers, and every way in which a peer can misbehave or go away."""
+"""Tests for links: calls, transfers, and peers that misbehave or disconnect."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ HEAD = Identity("g", Role.HEAD, "head-1")
 
 
 class Answers:
-    """A service that a test fills."""
+    """A service whose methods are supplied by the test."""
 
     def __init__(self) -> None:
         self.methods: Mapping[str, Method] = {}
@@ -61,7 +61,7 @@ class Answers:
 
 
 class Collected:
-    """A sink that keeps all."""
+    """A sink that records everything it receives."""
 
     held = False
 
@@ -81,7 +81,7 @@ class Collected:
 
 
 class LinkCase(SynchronousTestCase):
-    """A client's and a head's end, joined by a simulated network."""
+    """Base class that connects a client and a head over a simulated network."""
 
     plane = Plane.CONTROL
 
@@ -98,7 +98,7 @@ class LinkCase(SynchronousTestCase):
         return self.far
 
     def connect(self) -> None:
-        """Make the link anew."""
+        """Create a new link."""
         self.near = self.make_link(CLIENT, HEAD, Answers())
         client = self.network.host("c", CLIENT)
         client.connect(Address("h", 1), lambda _: self.near, timeout_seconds=5)
@@ -142,14 +142,14 @@ async def _find(caller: Caller, request: Message) -> Message:
 
 class Calls(LinkCase):
     def test_answer(self) -> None:
-        """A call gets the answer of the peer's method."""
+        """A call returns the result of the peer's handler."""
         self.answer("list", lambda request: head_pb2.Listing(more=True))
         asked = self.ask()
         self.pass_time(0.01)
         self.assertTrue(self.successResultOf(asked).more)
 
     def test_many_at_once_and_out_of_order(self) -> None:
-        """Answers find their calls whatever their order."""
+        """Responses are matched to their calls in any order."""
         waiting: list[Deferred[Message]] = []
 
         def wait(request: Message) -> Deferred[Message]:
@@ -166,7 +166,7 @@ class Calls(LinkCase):
         self.assertEqual(answers, ["/0", "/1", "/2", "/3", "/4"])
 
     def test_error(self) -> None:
-        """What the method raises reaches the caller as it is."""
+        """An error raised by the handler reaches the caller with the same type."""
 
         def fail(request: Message) -> Message:
             raise NoSuchPath("nothing is there", "/x")
@@ -177,7 +177,7 @@ class Calls(LinkCase):
         self.failureResultOf(asked, NoSuchPath)
 
     def test_bug(self) -> None:
-        """A bug in a method is logged here and is an internal error there."""
+        """An unexpected exception in a handler is logged, and the caller gets InternalError."""
         self.answer("list", lambda request: 1 // 0)
         asked = self.ask()
         self.pass_time(0.01)
@@ -185,13 +185,13 @@ class Calls(LinkCase):
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
     def test_role(self) -> None:
-        """A method that is not there, or not open to the peer's role, is refused."""
+        """A call to a method that is not available to the peer raises NotPermitted."""
         asked = self.ask()
         self.pass_time(0.01)
         self.failureResultOf(asked, NotPermitted)
 
     def test_deadline(self) -> None:
-        """An answer that does not come in time is an error, and the work for it is cancelled."""
+        """A call that times out raises DeadlineExceeded, and its handler is cancelled."""
         cancelled: list[object] = []
         self.answer("list", lambda request: Deferred(cancelled.append))
         asked = self.ask(timeout_seconds=0.5)
@@ -201,8 +201,8 @@ class Calls(LinkCase):
         self.failureResultOf(asked, DeadlineExceeded)
         self.assertEqual(len(cancelled), 1)
 
-    def test_taken_back(self) -> None:
-        """Cancelling a call cancels the work for it."""
+    def test_cancel(self) -> None:
+        """Cancelling a call cancels its handler."""
         cancelled: list[object] = []
         self.answer("list", lambda request: Deferred(cancelled.append))
         asked = self.ask()
@@ -213,7 +213,7 @@ class Calls(LinkCase):
         self.assertEqual(len(cancelled), 1)
 
     def test_link_lost(self) -> None:
-        """Calls under way fail when the link is lost, at both ends; later ones at once."""
+        """When the link is lost, in-flight calls fail, and later calls fail immediately."""
         cancelled: list[object] = []
         self.answer("list", lambda request: Deferred(cancelled.append))
         asked = self.ask()
@@ -224,7 +224,7 @@ class Calls(LinkCase):
         self.failureResultOf(self.ask(), Unavailable)
 
     def test_silent_peer(self) -> None:
-        """A cut-off peer costs its own calls their deadline and nothing else."""
+        """A call to a partitioned peer fails at its deadline."""
         self.answer("list", lambda request: head_pb2.Listing())
         self.network.cut("c", "h")
         asked = self.ask(timeout_seconds=1.0)
@@ -232,7 +232,7 @@ class Calls(LinkCase):
         self.failureResultOf(asked, DeadlineExceeded)
 
     def test_slow_uplink(self) -> None:
-        """Over a slow one a question may take as long as it needs, and the answer its own time."""
+        """On a slow uplink, the timeout starts only when the request has been sent."""
         self.answer("list", lambda request: Deferred())
         self.network.weather("c", "h").bytes_per_second = 20_000
         request = head_pb2.List(path="x" * 200_000)
@@ -245,8 +245,8 @@ class Calls(LinkCase):
         self.pass_time(2)
         self.failureResultOf(asked, DeadlineExceeded)
 
-    def test_cut_while_asking(self) -> None:
-        """Where nothing moves any more nobody waits for longer than he said."""
+    def test_partition_during_request(self) -> None:
+        """A call times out if a partition stalls its request."""
         self.network.weather("c", "h").bytes_per_second = 20_000
         request = head_pb2.List(path="x" * 200_000)
         asked = Deferred.fromCoroutine(
@@ -260,7 +260,7 @@ class Calls(LinkCase):
         self.failureResultOf(asked, DeadlineExceeded)
 
     def answer_slowly(self) -> tuple[Deferred[head_pb2.Listing], Deferred[values_pb2.Node]]:
-        """A question whose answer takes 10 s to come, and one that is answered behind it."""
+        """Start a call whose response takes 10 s to arrive, and a second call queued behind it."""
         listing = head_pb2.Listing(nodes=[values_pb2.Node(path="x" * 1000)] * 200)
         self.answer("list", lambda _: listing)
         self.service.methods = {
@@ -274,7 +274,7 @@ class Calls(LinkCase):
         return asked, Deferred.fromCoroutine(stat)
 
     def test_slow_downlink(self) -> None:
-        """Over a slow one a long answer takes as long as it needs, and so do those behind it."""
+        """On a slow downlink, neither a large response nor those queued behind it time out."""
         asked, stat = self.answer_slowly()
         for _ in range(9):
             self.pass_time(1)
@@ -283,8 +283,8 @@ class Calls(LinkCase):
         self.assertEqual(len(self.successResultOf(asked).nodes), 200)
         self.successResultOf(stat)
 
-    def test_cut_while_answered(self) -> None:
-        """Where nothing comes any more nobody waits for long."""
+    def test_partition_during_response(self) -> None:
+        """Calls time out if a partition stalls a response."""
         asked, stat = self.answer_slowly()
         for _ in range(5):
             self.pass_time(1)
@@ -293,8 +293,8 @@ class Calls(LinkCase):
         self.failureResultOf(asked, DeadlineExceeded)
         self.failureResultOf(stat, DeadlineExceeded)
 
-    def test_others_are_answered(self) -> None:
-        """A call that is not waits no longer for that."""
+    def test_other_responses_do_not_extend_deadline(self) -> None:
+        """Responses to other calls do not extend the deadline of an unanswered call."""
         self.answer("list", lambda _: Deferred())
         self.service.methods = {
             **self.service.methods,
@@ -309,7 +309,7 @@ class Calls(LinkCase):
         self.failureResultOf(asked, DeadlineExceeded)
 
     def test_asks_and_never_reads(self) -> None:
-        """One that goes on asking while it reads no answer is cut off, before all memory is its."""
+        """A peer that sends requests but reads no responses is dropped at MAX_UNREAD_BYTES."""
         self.patch(link, "MAX_UNREAD_BYTES", 1_000_000)
         listing = head_pb2.Listing(nodes=[values_pb2.Node(path="x" * 1000)] * 100)
         self.answer("list", lambda _: listing)
@@ -324,7 +324,7 @@ class Calls(LinkCase):
             self.failureResultOf(answer, GridError)
 
     def test_refused_link(self) -> None:
-        """A service may refuse a link; the peer learns why."""
+        """A service can refuse a link, and the peer receives the reason."""
         self.service.refusal = NotPermitted("not today")
         self.connect()
         self.assertFalse(self.near.alive)
@@ -332,7 +332,7 @@ class Calls(LinkCase):
 
 
 class BareCase(SynchronousTestCase):
-    """One end, and a peer that is only bytes."""
+    """Base class with one end of a link, whose peer is simulated with raw bytes."""
 
     def setUp(self) -> None:
         self.clock = Clock()
@@ -354,28 +354,28 @@ class BareCase(SynchronousTestCase):
 
 
 class BareLink(BareCase):
-    def test_says_nothing(self) -> None:
-        """A peer that says no HELLO is dropped, with the reason."""
+    def test_no_hello(self) -> None:
+        """A peer that sends no HELLO is sent the reason and disconnected."""
         self.clock.advance(HELLO_SECONDS)
         self.failureResultOf(self.up, DeadlineExceeded)
         self.assertTrue(self.transport.disconnecting)
         self.assertIn("HELLO", self.frames()[-1].fault.what)
 
     def test_garbage(self) -> None:
-        """Garbage closes the connection, answered by an error that says which limit it broke."""
+        """Garbage input closes the connection with an error that names the exceeded limit."""
         self.link.dataReceived(b"GET / HTTP/1.1\r\n\r\n")
         self.failureResultOf(self.up, FrameTooLarge)
         self.assertTrue(self.transport.disconnecting)
         self.assertIn("limit", self.frames()[-1].fault.what)
 
     def test_truncated_frame(self) -> None:
-        """A frame that ends with the connection is nothing; the link is down."""
+        """A frame truncated by a disconnection is discarded, and the link fails."""
         self.link.dataReceived(b"\0\0\0\x10abc")
         self.link.connectionLost(Failure(ConnectionLost()))
         self.failureResultOf(self.up, Unavailable)
 
     def test_at_once(self) -> None:
-        """A call waits for what else its turn has to say, unless it is not to."""
+        """A call is buffered until the end of the reactor iteration unless `at_once` is set."""
         first = self.link.open(head_pb2.Stat(path="/1"), timeout_seconds=1)
         self.assertFalse(self.frames()[-1].HasField("call"))
         second = self.link.open(head_pb2.Stat(path="/2"), timeout_seconds=1, at_once=True)
@@ -385,7 +385,7 @@ class BareLink(BareCase):
             self.failureResultOf(waiting, Unavailable)
 
     def test_leaves_no_timers(self) -> None:
-        """A link that is gone has no timers, and gets none where it is closed then."""
+        """A disconnected link has no timers, and closing it again starts none."""
         self.link.close()
         self.link.connectionLost(Failure(ConnectionDone()))
         self.link.close()
@@ -413,7 +413,7 @@ class TransferCase(LinkCase):
 
 class Transfers(TransferCase):
     def test_pieces_arrive_in_order(self) -> None:
-        """What is sent in a transfer comes into the handler's sink, whole and in order."""
+        """Transferred data reaches the handler's sink complete and in order."""
         sink, finished = Collected(), Deferred[None]()
 
         def receive(caller: Caller) -> Deferred[None]:
@@ -434,7 +434,7 @@ class Transfers(TransferCase):
         self.assertIsInstance(self.successResultOf(exchange.answer), Done)
 
     def test_sender_waits_for_a_full_transport(self) -> None:
-        """A sender is held while the peer does not read, and goes on when it does."""
+        """The sender blocks while the peer does not read, and resumes when it does."""
 
         def hold(caller: Caller) -> Deferred[None]:
             caller.receive_into(Collected())
@@ -456,7 +456,7 @@ class Transfers(TransferCase):
         self.failureResultOf(exchange.answer)
 
     def test_peer_that_never_reads(self) -> None:
-        """A peer that reads nothing for long is dropped."""
+        """A peer that reads nothing for STALL_SECONDS is dropped."""
 
         def hold(caller: Caller) -> Deferred[None]:
             caller.receive_into(Collected())
@@ -474,8 +474,8 @@ class Transfers(TransferCase):
         self.failureResultOf(sent, DeadlineExceeded)
         self.failureResultOf(exchange.answer, DeadlineExceeded)
 
-    def test_slow_way(self) -> None:
-        """One that takes bytes is not dropped, however few at a time."""
+    def test_slow_peer_is_not_dropped(self) -> None:
+        """A peer that keeps reading is not dropped, however slowly it reads."""
         self.serve(lambda caller: Deferred())
         self.network.weather("c", "h").bytes_per_second = 5000
         request = chunk_pb2.WriteChunk(chunk_id=b"c" * 16)
@@ -489,7 +489,7 @@ class Transfers(TransferCase):
         self.successResultOf(sent)
 
     def test_source_lost(self) -> None:
-        """A handler's sink is told when the link is lost before the last frame."""
+        """A handler's sink is notified if the link is lost before the last frame."""
         sink = Collected()
 
         def hold(caller: Caller) -> Deferred[None]:
@@ -507,7 +507,7 @@ class Transfers(TransferCase):
         exchange.answer.addErrback(lambda _: None)
 
     def test_silence_counts_from_the_last_piece(self) -> None:
-        """A transfer may take longer than its timeout as long as something moves."""
+        """A transfer may outlast its timeout as long as it makes progress."""
 
         def send_slowly(caller: Caller) -> Deferred[None]:
             async def work() -> None:
