@@ -1,4 +1,4 @@
-"""What really lies on the simulated disks, and what the heads believe to need."""
+"""Inspect the chunks on the simulated disks and the chunks that the leader references."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ MAX_CHUNKS = 100_000
 
 
 def stored_chunks(machine: Machine) -> set[ChunkId]:
-    """What lies whole on a server's disks, whether it runs or not, and they are mounted or not."""
-    starved, machine.disk.starved = machine.disk.starved, False  # we are not on that machine
+    """Return the complete chunks on a server's disks, even if it is down or they are unmounted."""
+    starved, machine.disk.starved = machine.disk.starved, False  # faults do not affect checks
     try:
         return _stored_chunks(machine)
     finally:
@@ -34,7 +34,7 @@ def _stored_chunks(machine: Machine) -> set[ChunkId]:
     if isinstance(machine.node, ChunkServer):
         for volume in machine.node._store:
             if volume.path not in away:
-                # Of a disk that is back, and that the node has not looked at yet, it knows nothing.
+                # The node knows nothing about a remounted disk until it has scanned it.
                 is_known = volume.last.condition is not Condition.LOST
                 found.update(volume.store.ids() if is_known else _load(machine, volume.path))
         return found
@@ -43,7 +43,7 @@ def _stored_chunks(machine: Machine) -> set[ChunkId]:
 
 
 def _load(machine: Machine, path: str) -> list[ChunkId]:
-    """As the node itself does at its start."""
+    """Load the chunk IDs from a data folder, as a chunk server does at startup."""
     if not machine.disk.exists(path):
         return []
     store = Store(machine.disk, path, grid_id=machine.identity.grid_id)
@@ -51,7 +51,7 @@ def _load(machine: Machine, path: str) -> list[ChunkId]:
 
 
 def where_stored(grid: SimulatedGrid) -> dict[ChunkId, set[str]]:
-    """The servers on whose disks each chunk lies."""
+    """Return the names of the servers that hold each chunk on disk."""
     found: dict[ChunkId, set[str]] = {}
     for machine in grid.chunk_servers:
         for chunk_id in stored_chunks(machine):
@@ -60,12 +60,12 @@ def where_stored(grid: SimulatedGrid) -> dict[ChunkId, set[str]]:
 
 
 def named_chunks(grid: SimulatedGrid) -> list[ChunkRecord] | None:
-    """What committed files refer to, as the leader has it; None while nobody leads."""
+    """Return the chunks that committed files reference, or None if there is no leader."""
     return asked_of_leader(grid, lambda state: state.chunks_after(b"", MAX_CHUNKS))
 
 
 def asked_of_leader(grid: SimulatedGrid, look: Callable[[Namespace], T]) -> T | None:
-    """What the leader's state says; None while nobody leads."""
+    """Apply `look` to the leader's namespace and return the result, or None without a leader."""
     machine, leader = grid.leader(), grid.leading()
     if machine is None or leader is None:
         return None

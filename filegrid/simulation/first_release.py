@@ -1,8 +1,8 @@
-"""A head of the first release: the code of this one, without what that one did not know.
+"""Emulate a head of release 0.1.0 by disabling the newer features of the current code.
 
-It says nothing of its release, and never raises the log's level. It cannot refuse a command: what
-it does not know is a fault to it, after which it goes on. It refuses a state and a log of later
-versions, and ignores fields that came later.
+Such a head does not announce its release and never raises the log's feature level. It cannot reject
+a command: it treats an unknown one as a failure and continues. It rejects a database or log with a
+later format version, and ignores newer fields.
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ _LENGTH_BYTES = 4
 
 
 class FirstNamespace(Namespace):
-    """Its state."""
+    """The namespace of an emulated 0.1.0 head."""
 
     def __init__(
         self, database: sqlite3.Connection, readers: sqlite3.Connection | None = None
     ) -> None:
         super().__init__(database, readers)
         if self.registers().level > Level.FIRST:
-            raise UnsupportedVersion("the namespace has a later version")
+            raise UnsupportedVersion("the namespace has a newer format version")
 
     def apply(
         self, entries: Sequence[journal.Entry], *, hold: bool = False
@@ -51,11 +51,11 @@ class FirstNamespace(Namespace):
 
 
 class FirstHead(Head):
-    """Its service."""
+    """The service of an emulated 0.1.0 head."""
 
     def __init__(self, *parts: Any, journal: Journal, **others: Any) -> None:
         if any(segment.version > 1 for segment in journal._segments):
-            raise UnsupportedVersion("the log has a later version")
+            raise UnsupportedVersion("the log has a newer format version")
         super().__init__(*parts, journal=journal, **others)
         self._context = replace(self._context, upgrade_type=_NoUpgrade)
 
@@ -67,11 +67,11 @@ class FirstHead(Head):
 
 
 class _NoUpgrade(RollingUpgrade):
-    """What a client of a later release asks for is not known; new fields go into the log unseen."""
+    """An upgrade stub that rejects newer commands and lets newer fields into the log unchecked."""
 
     def check(self, command: journal.Command) -> None:
         if _is_later(command):
-            raise UnknownRequest("a request that this release does not know")
+            raise UnknownRequest("this release does not support the request")
 
     async def turn(self) -> None:
         pass
@@ -82,15 +82,15 @@ def _is_later(command: journal.Command) -> bool:
 
 
 def _as_known(entry: journal.Entry) -> journal.Entry:
-    """The entry as that release sees it."""
+    """Return the log entry as release 0.1.0 would interpret it."""
     if not _is_later(entry.command):
         return strip_to_level(entry, Level.FIRST)
     fault = journal.Entry()
     fault.CopyFrom(entry)
-    fault.command.expire_sessions.Clear()  # of none: it changes nothing
+    fault.command.expire_sessions.Clear()  # expiring no sessions is a no-op
     fault.command.expire_sessions.SetInParent()
     return fault
 
 
 FIRST_RELEASE: Mapping[str, Any] = {"head": FirstHead, "state": FirstNamespace}
-"""For :func:`filegrid.head.startup.open_head`."""
+"""Arguments that make :func:`filegrid.head.startup.open_head` open an emulated 0.1.0 head."""

@@ -1,6 +1,7 @@
-"""A whole grid in one process: real nodes and clients on simulated machines.
+"""Run a whole grid in one process, with real nodes and clients on simulated machines.
 
-Each node is a host of its own, with its own disk, on one clock and one network, all from one seed.
+Each node has its own host and disk. All share one clock and one network, and one seed determines
+their behaviour.
 """
 
 from __future__ import annotations
@@ -47,37 +48,38 @@ T = TypeVar("T")
 PORT = 7000
 
 FIRST_SECOND = 1_700_000_000
-"""Since 1970: when each simulation begins, for people."""
+"""The wall-clock time at which every simulation starts, in seconds since 1970."""
 
 START_SECONDS = 30.0
-"""Within this a grid takes writes, or something is wrong."""
+"""The time within which a new grid must accept writes."""
 
 _LAST_WORDS_SECONDS = 0.01
 
 _LATE_TIMERS_SECONDS = 0.002
-"""Within this what waited for a process that was stopped has come to it."""
+"""How long a resumed process's timers are delayed, so that its pending data arrives first."""
 
 SMALL_CHUNK_BYTES = 256 * 1024
-"""Files of some chunks are small then, and a run is quick. Chunks of half this length share files,
-so that there are some of both kinds."""
+"""A small chunk size, which keeps multi-chunk files small and runs fast. Chunks of up to half this
+size are packed into segments, so both storage layouts occur.
+"""
 
 SIMULATED_SIZES = LogSizes(ahead_bytes=16 * 1024)
-"""Of the heads' logs: as usual, but for the zeros, which take memory here."""
+"""The default log sizes with less preallocation, which consumes memory in a simulation."""
 
 
 class Stuck(AssertionError):
-    """Something did not end within the simulated time that it was given."""
+    """An operation did not finish within its limit of simulated time."""
 
 
 class Machine:
-    """A host: what survives a crash of the node on it, and the node while it runs.
+    """A simulated host: the state that survives a crash, and the node while it runs.
 
-    :ivar fatal: for what its node ended the last time that it did so by itself; :ivar left_bytes:
-        that were free on its disk then.
-    :ivar rate: of its clock, as fast as the grid's with 1; from its next start on.
-    :ivar work_seconds: what a piece of its blocking work takes at least.
-    :ivar wall_offset_seconds: of what it believes the date to be.
-    :ivar is_first_release: whether a head runs that release from its next start on.
+    :ivar fatal: the error with which the node last exited by itself.
+    :ivar left_bytes: the free disk space at that time.
+    :ivar rate: the speed of its clock relative to the grid's; takes effect at the next start.
+    :ivar work_seconds: the minimum duration of a blocking call.
+    :ivar wall_offset_seconds: the error of its wall clock.
+    :ivar is_first_release: whether a head runs release 0.1.0 from its next start.
     :ivar known_heads: stored beside its configuration, so it survives the loss of the data disk.
     """
 
@@ -104,7 +106,7 @@ class Machine:
 
     @property
     def folders(self) -> list[str]:
-        """The data folder, and those of a chunk server on its further disks."""
+        """The data folder, followed by the folders on a chunk server's additional disks."""
         return [str(self.settings.node.data), *map(str, self.settings.node.disks)]
 
     @property
@@ -113,7 +115,7 @@ class Machine:
 
     @property
     def is_well(self) -> bool:
-        """Whether its node runs, and neither that nor its disk is held up by anything."""
+        """Whether the node is running, is not paused, and has a healthy disk."""
         return (
             self.node is not None
             and self._threads is not None
@@ -121,7 +123,7 @@ class Machine:
         )
 
     def start(self) -> Deferred[None]:
-        """Start the node; fires when it serves."""
+        """Start the node, and return a Deferred that fires when it is serving."""
         runtime = self._grid.runtime(
             self.identity,
             self.disk,
@@ -137,7 +139,7 @@ class Machine:
         node: Head | ChunkServer | HealthNode
         expires_ms = (FIRST_SECOND + 365 * 86_400) * 1000
         if self.identity.role is Role.HEAD:
-            create = create and self.name == "head-1"  # the others learn the grid from it (R1)
+            create = create and self.name == "head-1"  # the others join its grid (R1)
             node = open_head(
                 runtime,
                 self.settings,
@@ -171,35 +173,37 @@ class Machine:
         return Deferred.fromCoroutine(node.start())
 
     def stop(self) -> Deferred[None]:
-        """End the node in good order."""
+        """Shut the node down cleanly."""
         node, self.node = self.node, None
         assert node is not None
         clock = self._clock
         stopped = Deferred.fromCoroutine(node.stop())
-        # What it said last is on its way, and arrives though its process has ended.
+        # Its last messages are in flight, and arrive even though the process has exited.
         stopped.addCallback(lambda _: deferLater(self._grid.clock, _LAST_WORDS_SECONDS))
         return stopped.addCallback(lambda _: self._end() if self._clock is clock else None)
 
     def kill(self) -> None:
-        """As kill -9: what was written stays written."""
+        """Kill the node as `kill -9` does. All written data survives."""
         self.disk.kill()
         self._end()
 
     def crash(self) -> None:
-        """As a loss of power: what was not synced may be gone."""
+        """Cut the machine's power. Unsynced data may be lost."""
         self.disk.crash()
         self._end(power=False)
 
     def pause(self) -> None:
-        """As SIGSTOP, or a machine that sleeps."""
+        """Freeze the node, as SIGSTOP or a suspended machine would."""
         assert self._clock is not None
         self._clock.pause()
         self._grid.network.pause(self.name)
 
     def resume(self, *, data_first: bool = False) -> None:
-        """Go on: all that came due meanwhile runs at once, before anything that came, or after.
+        """Resume a paused node. Overdue timers run before pending data, or after it if
+        `data_first`.
 
-        Both happen: a process may be stopped while it waits for data, or anywhere else.
+        Both orders occur in practice, because a process can be stopped while it waits for data or
+        anywhere else.
         """
         clock = self._clock
         assert clock is not None
@@ -210,7 +214,7 @@ class Machine:
         self._grid.network.resume(self.name)
 
     def hang_disk(self) -> None:
-        """Nothing that the node does on its disk ends, until :meth:`mend_disk`."""
+        """Make all disk operations of the node hang until :meth:`mend_disk` is called."""
         assert self._threads is not None
         self._threads.hang()
 
@@ -219,18 +223,18 @@ class Machine:
         self._threads.go_on()
 
     def forget(self) -> None:
-        """Its disk is empty: a chunk server is begun anew at its next start."""
+        """Mark the disk as empty, so that a chunk server is initialized again at its next start."""
         self._born = False
 
     def rot(self, chunk: Chunk, offset: int) -> bool:
-        """Change a byte of a replica unnoticed; False where it cannot be found."""
+        """Silently corrupt one byte of a replica. Return False if the replica is not found."""
         path, start = self._find(chunk)
         if path:
             self.disk.flip_bits(path, start + offset)
         return bool(path)
 
     def wear_out(self, chunk: Chunk) -> bool:
-        """Let reading a replica fail; False where it has no file of its own that can be found."""
+        """Make reads of a replica fail. Return False unless the replica has a file of its own."""
         path, _ = self._find(chunk)
         if not path.endswith(chunk.id.hex()):
             return False
@@ -238,8 +242,7 @@ class Machine:
         return True
 
     def _find(self, chunk: Chunk) -> tuple[str, int]:
-        """The file that has a replica, and from where on; empty where the node does not run, or
-        its disk is away."""
+        """Return a replica's file and offset, or an empty path if the node or its disk is down."""
         if not isinstance(self.node, ChunkServer):
             return "", 0
         (place,) = self.node._store.locate([chunk])
@@ -255,7 +258,7 @@ class Machine:
         self._grid.clock.callLater(0, self._exit, node)
 
     def _exit(self, node: object) -> None:
-        """As twistd ends it: in good order, and until then others go on talking to it."""
+        """Stop the node cleanly as twistd does; other nodes can reach it until it has stopped."""
         clock = self._clock
         if self.node is node and node is not None:
             self.stop().addErrback(lambda _: self.kill() if self._clock is clock else None)
@@ -268,14 +271,15 @@ class Machine:
 
 
 class SimulatedGrid:
-    """Some heads, health nodes and chunk servers, and as many clients as are asked for.
+    """A simulated grid of heads, health nodes and chunk servers, with any number of clients.
 
-    :param log_sizes: of heads; :param segment_bytes: of chunk servers.
-    :param sections: of the settings, by name, where they differ from the defaults.
-    :param settings: of :class:`filegrid.config.settings.GridSettings`, by name.
-    :ivar work_seconds: what a piece of blocking work takes; change it at any time.
-    :ivar most_open: descriptors of each process that starts from now on.
-    :ivar made: how many machines of each role there ever were.
+    :param log_sizes: the sizes of the heads' logs.
+    :param segment_bytes: the segment size of the chunk servers.
+    :param sections: the sections of the settings that differ from the defaults, by name.
+    :param settings: the fields of :class:`filegrid.config.settings.GridSettings`.
+    :ivar work_seconds: the duration of a blocking call; may be changed at any time.
+    :ivar most_open: the file descriptor limit of each process that starts from now on.
+    :ivar made: the number of machines ever created, by role.
     """
 
     def __init__(
@@ -301,7 +305,7 @@ class SimulatedGrid:
         self.segment_bytes = segment_bytes
         self.network = SimulatedNetwork(self.clock, random.Random(self.random.getrandbits(64)))
         self._further_disks = tuple(Path(f"/disk-{number}") for number in range(2, disks + 1))
-        usual = {"chunk_bytes": SMALL_CHUNK_BYTES, "inline_bytes": 0}  # short files have replicas
+        usual = {"chunk_bytes": SMALL_CHUNK_BYTES, "inline_bytes": 0}  # no inline data by default
         self.grid_settings = GridSettings(**{**usual, **settings})
         self._sections = {"chunk": ChunkSettings(), **sections}
         names = [f"head-{number + 1}" for number in range(heads)]
@@ -342,44 +346,44 @@ class SimulatedGrid:
 
     @property
     def head(self) -> Machine:
-        """The first head; of a grid with one, the head."""
+        """The first head."""
         return self.heads[0]
 
     def leader(self) -> Machine | None:
-        """The head that serves now."""
+        """Return the machine of the current leader, or None."""
         for machine in self.heads:
             if isinstance(machine.node, Head) and machine.node.leads:
                 return machine
         return None
 
     def leading(self) -> Head | None:
-        """The node of :meth:`leader`."""
+        """Return the node of the current leader, or None."""
         leader = self.leader()
         return leader.node if leader is not None and isinstance(leader.node, Head) else None
 
     def coordinator(self) -> Machine | None:
-        """The health node that gives the verdicts now."""
+        """Return the machine of the health node that currently issues verdicts, or None."""
         for machine in self.health_nodes:
             if isinstance(machine.node, HealthNode) and machine.node.coordinates:
                 return machine
         return None
 
     def add_head(self) -> Machine:
-        """One more machine, of which no other is told; it is to be started."""
+        """Create a head machine that the others do not know yet. The caller must start it."""
         self.made[Role.HEAD] += 1
         machine = self._machine(Role.HEAD, f"head-{self.made[Role.HEAD]}", "")
         self.heads.append(machine)
         return machine
 
     def add_chunk_server(self, rack: str) -> Machine:
-        """One more machine; it is to be started."""
+        """Create a chunk server machine. The caller must start it."""
         self.made[Role.CHUNK] += 1
         machine = self._machine(Role.CHUNK, f"chunk-{self.made[Role.CHUNK]}", rack)
         self.chunk_servers.append(machine)
         return machine
 
     def retire(self, machine: Machine) -> None:
-        """It belongs to the grid no more; it is to be killed."""
+        """Remove a machine from the grid. The caller must kill it."""
         for machines in (self.heads, self.chunk_servers):
             if machine in machines:
                 machines.remove(machine)
@@ -393,7 +397,7 @@ class SimulatedGrid:
         work_seconds: Callable[[], float] = lambda: 0.0,
         wall_offset: Callable[[], float] = lambda: 0.0,
     ) -> Runtime:
-        """A process of this identity on the host of its name."""
+        """Return the runtime of a new process on the host that is named after `identity`."""
         clock = ProcessClock(self.clock, rate)
         rng = random.Random(self.random.getrandbits(64))
         return Runtime(
@@ -411,26 +415,27 @@ class SimulatedGrid:
     def client_runtime(
         self, name: str = "client-1", role: Role = Role.CLIENT
     ) -> tuple[Runtime, Identity]:
-        """What a client, or an operator, needs to join in."""
+        """Return the runtime and identity for a new client or operator."""
         identity = Identity("simulated", role, name)
         disk = SimulatedDisk(random.Random(self.random.getrandbits(64)))
         return self.runtime(identity, disk), identity
 
-    # Time.
+    # Simulated time.
 
     def start(self) -> None:
-        """Start all machines; returns once the grid takes writes."""
+        """Start all machines and wait until the grid accepts writes."""
         for machine in self.machines:
             self.wait(machine.start())
         end = self.clock.seconds() + START_SECONDS
         while not self._takes_writes():
             if self.clock.seconds() > end:
-                raise Stuck(f"no writes are taken after {START_SECONDS} simulated seconds")
+                raise Stuck(
+                    f"the grid does not accept writes after {START_SECONDS} simulated seconds"
+                )
             self.advance(0.1)
 
     def _takes_writes(self) -> bool:
-        """Whether all heads have a vote and all chunk servers have joined, and there are a leader
-        and a coordinator."""
+        """Return whether all nodes have joined and a leader and any coordinator are elected."""
         leader = self.leading()
         if leader is None:
             return False
@@ -441,37 +446,37 @@ class SimulatedGrid:
         )
 
     def stop(self) -> None:
-        """End what still runs."""
+        """Cleanly stop all running nodes."""
         for machine in reversed(self.machines):
             if machine.node is not None:
                 self.wait(machine.stop())
 
     def end(self) -> None:
-        """Nobody looks at it any more: all that it was may go, as it is."""
+        """Abandon the grid without cleanup, so that its objects can be garbage collected."""
         end_all(self.clock, but=self._others)
 
     def advance(self, seconds: float) -> None:
-        """Let so much simulated time pass, event by event."""
+        """Advance the simulated clock by `seconds`, one event at a time."""
         end = self.clock.seconds() + seconds
         while (at := self.clock.next_at) <= end:
             self.clock.advance_to(at)
         self.clock.advance_to(end)
 
     def run(self, work: Coroutine[Deferred[Any], Any, T], *, seconds: float = 120.0) -> T:
-        """Let time pass until the coroutine ends; its result or its error.
+        """Advance the clock until the coroutine ends, and return its result or raise its error.
 
-        :raises Stuck: where it does not end within so many simulated seconds.
+        :raises SimulationTimeout: if it does not end within `seconds` of simulated time.
         """
         return self.wait(Deferred.fromCoroutine(work), seconds=seconds)
 
     def wait(self, work: Deferred[T], *, seconds: float = 120.0) -> T:
-        """As :meth:`run`, for a Deferred."""
+        """Advance the clock until the Deferred fires, and return its result or raise its error."""
         outcome: list[T | Failure] = []
         work.addBoth(outcome.append)
         end = self.clock.seconds() + seconds
         while not outcome:
             if (at := self.clock.next_at) > end:
-                raise Stuck(f"nothing came of it in {seconds} simulated seconds")
+                raise Stuck(f"the operation did not finish within {seconds} simulated seconds")
             self.clock.advance_to(at)
         result = outcome[0]
         if isinstance(result, Failure):

@@ -1,9 +1,8 @@
-"""Whether a history of operations can be explained by one order of them.
+"""Check whether a history of concurrent operations is linearizable.
 
-The search is that of Wing and Gong: linearize, one after the other, an operation that began before
-every one that is left had ended; a state that was reached before by the same operations is not
-looked at again. An operation of which nobody knows whether it was done may take effect at any time
-after it began, or never.
+This is the search of Wing and Gong. It repeatedly linearizes an operation that began before all
+remaining operations ended, and skips states that it has already reached with the same operations.
+An operation with an unknown outcome may take effect at any time after it began, or never.
 """
 
 from __future__ import annotations
@@ -18,10 +17,10 @@ from filegrid.errors import GridError
 from filegrid.simulation.clients.tree_model import Names, Tree
 
 UNKNOWN = math.inf
-"""When an operation ended whose outcome nobody knows."""
+"""The end time of an operation whose outcome is unknown."""
 
 MAX_STATES = 200_000
-"""Looked at, before the search is given up; histories that are short need some hundreds."""
+"""The number of states after which the search gives up. Short histories need a few hundred."""
 
 S = TypeVar("S", bound=Hashable)
 
@@ -29,7 +28,8 @@ S = TypeVar("S", bound=Hashable)
 class Step(Protocol[S]):
     """An operation on a state.
 
-    :ivar began: when it was asked for; :ivar ended: when its answer came, or ``UNKNOWN``.
+    :ivar began: the time of the request.
+    :ivar ended: the time of the response, or ``UNKNOWN``.
     """
 
     @property
@@ -39,12 +39,11 @@ class Step(Protocol[S]):
     def ended(self) -> float: ...
 
     def after(self, state: S) -> Sequence[S]:
-        """The state that it leaves behind; none where it cannot have ended as it did."""
+        """Return the resulting state, or no state if the observed outcome is impossible."""
 
 
 class Kind(Enum):
-    """What an operation does with its value: finds it, sets it, adds it to what is there, or puts
-    it in the place of what was there before."""
+    """The kind of a register operation: read, write, append or compare-and-swap."""
 
     READ = "read"
     WRITE = "wrote"
@@ -54,10 +53,10 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
-    """On one register, which holds a text, or nothing.
+    """An operation on a register that holds a string or None.
 
-    :ivar value: None for nothing, found there or left behind.
-    :ivar before: what a change is based on.
+    :ivar value: the value that was read or written; None means that the file does not exist.
+    :ivar before: the expected value of a compare-and-swap.
     """
 
     client: str
@@ -85,10 +84,11 @@ EMPTY_TREE: TreeState = frozenset(Tree[str]().nodes.items())
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Call:
-    """On a tree of files and folders.
+    """An operation on a tree of files and folders.
 
-    :ivar verb: a method of :class:`Tree`; :ivar arguments: its own.
-    :ivar outcome: what it gave, or the type of its error.
+    :ivar verb: the name of a method of :class:`TreeModel`.
+    :ivar arguments: the arguments of that method.
+    :ivar outcome: the result, or the type of the error.
     """
 
     client: str
@@ -119,13 +119,16 @@ def _told(client: str, what: str, began: float, ended: float) -> str:
 
 
 class TooLong(Exception):
-    """The search took too many steps: nothing is known."""
+    """The linearizability search exceeded its state limit without a result."""
 
 
 def is_linearizable(
     operations: Sequence[Step[S]], initial: S, most_states: int = MAX_STATES
 ) -> bool:
-    """:raises TooLong: where it cannot be told in time."""
+    """Return whether the operations are linearizable, starting from the state `initial`.
+
+    :raises SearchLimitExceeded: if the search visits more than `most_states` states.
+    """
     ordered = sorted(operations, key=lambda one: one.began)
     certain = sum(1 << place for place, one in enumerate(ordered) if one.ended != UNKNOWN)
     seen: set[tuple[int, S]] = set()

@@ -1,7 +1,7 @@
-"""Fewer strikes that break the same promise: what a person then has to understand.
+"""Shrink a failing run to a small set of faults that violates the same invariant.
 
-Delta debugging, as Zeller describes it: leave out halves, then quarters, and so on, and keep what
-still fails. A run is decided by its seed and its strikes, so that each try says the truth.
+This is Zeller's delta debugging: omit halves, then quarters and so on, and keep any subset that
+still fails. The seed and the faults determine a run, so every trial is reproducible.
 """
 
 from __future__ import annotations
@@ -14,10 +14,10 @@ MAX_TRIES = 60
 def shrink(
     strikes: Sequence[int], fails: Callable[[Sequence[int]], bool], most_tries: int = MAX_TRIES
 ) -> list[int]:
-    """A small part of the strikes with which it still fails.
+    """Return a small subset of the faults with which the run still fails.
 
-    :param strikes: with which it fails.
-    :param fails: whether it does with these.
+    :param strikes: the numbers of the faults of the failing run.
+    :param fails: a function that returns whether the run fails with the given faults.
     """
     left, parts, tries = list(strikes), 2, 0
     while len(left) > 1:

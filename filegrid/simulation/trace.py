@@ -1,4 +1,4 @@
-"""What happened in a simulated run, in order: for people to read, and to compare two runs."""
+"""The trace of a simulation run, for debugging and for comparing two runs."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from collections.abc import Callable
 from blake3 import blake3
 
 MAX_LINES = 4000
-"""Kept for whoever has to understand a failure; the digest is over all."""
+"""The number of trace lines kept for debugging. The digest covers all lines."""
 
 
 class Trace:
-    """Lines with their simulated times, and a digest over them and the times of all events.
+    """Timestamped lines, and a digest of those lines and of the times of all events.
 
-    :param seconds: the simulated time.
+    :param seconds: a function that returns the simulated time.
     """
 
     def __init__(self, seconds: Callable[[], float]) -> None:
@@ -25,24 +25,24 @@ class Trace:
         self._times: list[float] = []
 
     def note(self, text: str) -> None:
-        """Something that a reader wants to know."""
+        """Add a line to the trace."""
         line = f"{self._seconds():10.4f} {text}"
         self._lines.append(line)
         self._fold()
         self._hash.update(line.encode())
 
     def event(self, at: float) -> None:
-        """The simulated clock went on to `at`."""
+        """Record that the simulated clock advanced to `at`."""
         self._times.append(at)
         if len(self._times) >= 1024:
             self._fold()
 
     def tail(self, count: int) -> list[str]:
-        """The last lines."""
+        """Return the last `count` lines."""
         return list(self._lines)[-count:]
 
     def digest(self) -> str:
-        """Equal for two runs in which the same happened at the same times."""
+        """Return a digest that is equal for runs with the same events at the same times."""
         self._fold()
         return self._hash.hexdigest(16)
 

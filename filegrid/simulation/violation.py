@@ -1,4 +1,4 @@
-"""What a run watches for, as it is told when it is not kept."""
+"""The exception for invariant violations, and the invariants that simulated clients check."""
 
 from __future__ import annotations
 
@@ -12,9 +12,10 @@ RIGHTS_PROMISE = "everybody does what he has the right to, and nobody anything e
 
 
 class Broken(AssertionError):
-    """A promise was not kept.
+    """A simulation run violated an invariant.
 
-    :ivar promise: which one; :ivar detail: how.
+    :ivar promise: the invariant that was violated.
+    :ivar detail: a description of the violation.
     """
 
     def __init__(self, promise: str, detail: str) -> None:

@@ -25,14 +25,15 @@ from filegrid.simulation.trace import Trace
 from filegrid.simulation.violation import Broken
 
 CALM_SECONDS = 180.0
-"""Within this after the storm everything is whole again, or it never will be."""
+"""The time after the fault phase within which the grid must recover completely."""
 
 LATENCY_SECONDS = 0.0002
 
 LARGE_BYTES = 1 << 34
 SMALL_BYTES = 300 * 1024 * 1024
-"""Of the chunk servers' disks; of the small ones most is held in reserve, so that a few files
-make a difference."""
+"""The capacities of chunk server disks. Most of a small disk is reserved, so a few files fill
+it.
+"""
 
 LOG_SIZES = (
     SIMULATED_SIZES,
@@ -48,8 +49,9 @@ LOG_SIZES = (
     ),
 )
 SEGMENT_SIZES_BYTES = (SEGMENT_BYTES, 300_000, 60_000)
-"""With the small ones logs are cut and segments compacted all the time, and heads that were away
-need the whole state."""
+"""The segment sizes to choose from. Small logs and segments cause constant truncation and
+compaction, and force returning heads to fetch a snapshot.
+"""
 
 HEALING = "the grid heals once its troubles are over"
 
@@ -98,12 +100,12 @@ class World:
         self._work_seconds = rng.choice((0.0001, 0.0001, 0.001, 0.005))
 
     def rng(self, what: str) -> random.Random:
-        """A source of chance of its own for each purpose: less of one thing changes no other."""
+        """Return a separate random generator for one purpose, so that purposes stay independent."""
         return random.Random(f"{self.seed} {what}")
 
     @property
     def seconds(self) -> float:
-        """Simulated, since the beginning."""
+        """The simulated time since the start of the run."""
         return self.grid.clock.seconds()
 
     def set_pace(self) -> None:
@@ -115,39 +117,42 @@ class World:
                 network.weather(here, there).latency_seconds = self._latency_seconds
 
     def furnish(self, machine: Machine) -> None:
-        """Give a machine the disk that it is to have."""
+        """Set a machine's disk to its normal capacity."""
         machine.disk.capacity_bytes = (
             self._capacity_bytes if machine.identity.role is Role.CHUNK else LARGE_BYTES
         )
 
     def failed(self, failure: Failure) -> None:
-        """Something that nobody awaits has failed; a node that is struck may fail as it likes."""
+        """Record the failure of a background task. A GridError is expected under faults and
+        ignored.
+        """
         if not failure.check(GridError):
             self.failures.append(failure)
 
     def note(self, text: str) -> bool:
-        """Something befalls the grid; returns true, as whoever does it has something to do."""
+        """Add a fault to the trace. Return True, so that a fault function can return the result."""
         self.trace.note(f"-- {text}")
         return True
 
     def sleep(self, seconds: float) -> Deferred[None]:
-        """On the grid's own clock."""
+        """Sleep for `seconds` on the grid's clock."""
         return deferLater(self.grid.clock, seconds)
 
     async def becomes(self, trouble: str, condition: Callable[[], bool | Awaitable[bool]]) -> None:
-        """Return once something is so; it must be before the calm is over."""
+        """Wait until `condition` is true, and raise a violation if the recovery time runs out."""
         end = self.seconds + self.calm_seconds
         while not (found := condition()) or not (found is True or await found):
             if self.seconds > end:
-                raise Broken(HEALING, f"{self.calm_seconds:g} s after the storm {trouble}")
+                raise Broken(HEALING, f"{self.calm_seconds:g} s after the fault phase, {trouble}")
             await self.sleep(0.25)
 
     def running_heads(self) -> list[Head]:
         return [one.node for one in self.grid.heads if isinstance(one.node, Head)]
 
     def all_heads_vote(self) -> bool:
-        """Whether all run, lead or follow, and have a vote, which is committed, as who they are
-        now."""
+        """Return whether all heads are running and are committed voters in their current
+        incarnation.
+        """
         leader = self.grid.leading()
         if leader is None:
             return False

@@ -52,7 +52,7 @@ class GridBackups:
         if parent not in self._made:
             await client.mkdir(parent, parents=True)
             self._made.add(parent)
-        if entry.stat.kind == "link":  # a copy would follow it
+        if entry.stat.kind == "link":  # a copy would follow the link
             writer = client.file_writer(path, overwrite=True, attributes=entry.stat.attributes())
             await writer.from_bytes(b"")
         else:

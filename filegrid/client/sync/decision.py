@@ -1,4 +1,4 @@
-"""What happens to a file, link or folder, by how it looks on either side."""
+"""Decide how to transfer a file, link or folder from its metadata in the source and the target."""
 
 from __future__ import annotations
 
@@ -10,32 +10,33 @@ from filegrid.client.sync.exclude import NOTHING, Excludes
 
 
 class Looks(NamedTuple):
-    """What is known without reading a byte."""
+    """The metadata of an entry, which is available without reading its contents."""
 
     kind: Literal["file", "folder", "link", "other"]
     size: int = 0
     modified_ns: int | None = None
     mode: int | None = None
     target: str = ""
-    """Of a link."""
+    """The target of a symbolic link."""
     replication: int = 0
-    """In the grid."""
+    """The replication of a file in the grid."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rules:
-    """Of one transfer.
+    """The options of one transfer.
 
-    :ivar overwrite: whether files that are not the same are replaced.
-    :ivar dresses: whether what is there already gets permissions and times of its source.
-    :ivar exact: whether what has the name, but is of another kind, gives way.
-    :ivar delete: whether what the source does not have is removed, folders in the way among it.
-    :ivar dry_run: whether nothing is changed, and all is told.
-    :ivar checksum: whether files of the same length and time are read, too.
-    :ivar replication: what files are to have; None: whatever they have.
-    :ivar follow: whether the files to which links lead are taken, instead of the links.
-    :ivar update: whether files that are newer in the target are skipped.
-    :ivar max_delete: how many files, links and folders may be deleted; None for any number.
+    :ivar overwrite: whether to replace files that differ.
+    :ivar dresses: whether existing entries get the permissions and times of their source.
+    :ivar exact: whether to replace an entry that has the same name but a different kind.
+    :ivar delete: whether to remove entries that the source lacks, including folders that are in the
+        way.
+    :ivar dry_run: whether to report all changes without making them.
+    :ivar checksum: whether to compare the contents of files that have the same size and time.
+    :ivar replication: the replication that files must have, or None to accept any.
+    :ivar follow: whether to transfer the targets of symbolic links instead of the links.
+    :ivar update: whether to skip files that are newer in the target.
+    :ivar max_delete: how many files, links and folders may be deleted, or None for no limit.
     """
 
     overwrite: bool
@@ -53,16 +54,16 @@ class Rules:
 
 class Step(Enum):
     ENTER = auto()
-    """A folder, to be gone through."""
+    """Descend into the folder."""
     KEEP = auto()
-    """It is the same, but perhaps for permissions and times."""
+    """Keep the target, which differs at most in permissions and times."""
     COMPARE = auto()
-    """Its bytes decide."""
+    """Compare the contents to decide."""
     SEND = auto()
     REFUSE = auto()
-    """Another one is there, and stays."""
+    """Fail, because the target differs and must not be overwritten."""
     CLEAR = auto()
-    """A folder is there, with all that is in it, and has to go first."""
+    """Remove the folder that is in the way, with its contents, before sending."""
 
 
 def is_newer(target: Looks | None, source: Looks | None) -> bool:

@@ -1,4 +1,4 @@
-"""Downloads of whole folders: the entry points and their rules."""
+"""Download folders from the grid."""
 
 from __future__ import annotations
 
@@ -25,15 +25,15 @@ async def download_folder(
     report: TransferReport,
     checksum: bool = False,
 ) -> None:
-    """Make the local folder `target` hold all that the folder `path` holds.
+    """Download the contents of the grid folder `path` into the local folder `target`.
 
-    A file that is there already is left as it is, and one that is not the same is replaced only
-    with `overwrite`. Files, folders and links get the permission bits and times that their owners
-    gave them; those that are there keep their own unless `overwrite`. Nothing is written through
-    links below `target`: they may have come from the grid, and lead anywhere.
+    Identical files are skipped, and files that differ are replaced only with `overwrite`. New
+    files, folders and links get their stored permission bits and times; existing ones keep their
+    own unless `overwrite` is set. Symbolic links below `target` are never followed, because they
+    may have come from the grid and can point anywhere.
 
-    :param checksum: read files of the same length and time, too, to see whether they are the same.
-    :raises GridError: where `target` cannot be made, or nothing can be done any more.
+    :param checksum: also compare the contents of files that have the same size and time.
+    :raises GridError: if `target` cannot be created or the transfer cannot continue.
     """
     rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
     await receive(client, path, target, rules, report)
@@ -67,8 +67,10 @@ async def download_into(
     report: TransferReport,
     checksum: bool = False,
 ) -> None:
-    """Download files, and folders where `recursive`, each under its own name into the local folder
-    `target`, which exists; otherwise as :func:`download_folder`."""
+    """Download each of `paths` under its own name into the existing local folder `target`.
+
+    Folders require `recursive`. The other options are those of :func:`download_folder`.
+    """
     rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
     tally = Tally(report)
     grid = GridTree(client, "/", rules, tally.report, named=paths, recursive=recursive)

@@ -1,7 +1,6 @@
-"""Files that all clients write, read, change and remove at the same time.
+"""A workload in which all clients write, read, edit and remove the same files concurrently.
 
-What each of them was told is judged in the end
-(:mod:`filegrid.simulation.checkers.linearizable`).
+:mod:`filegrid.simulation.checkers.linearizable` checks the recorded histories at the end.
 """
 
 from __future__ import annotations
@@ -21,24 +20,26 @@ from filegrid.simulation.world import World
 
 SHARED_FILES = 3
 MAX_SHARED_OPERATIONS = 40
-"""On one shared file, before another takes its place: long histories take long to judge."""
+"""The number of operations after which a new shared file is used. Long histories are slow to
+check.
+"""
 
 OVERTAKEN = (VersionConflict, AlreadyExists, ContentCollected)
-"""What an append ends with where somebody else changed the file meanwhile."""
+"""The errors with which an append or edit fails if another client changed the file first."""
 
 HELD_SECONDS = (0.05, 0.5, 3.0)
-"""For which a file stays open before it is read."""
+"""The times for which a file may be held open before it is read."""
 
 
 def parts(value: str) -> list[str]:
-    """What was written at once to a shared file, each."""
+    """Split the contents of a shared file into the values of the individual writes."""
     return [f"{part};" for part in value.split(";")[:-1]]
 
 
 class Shared:
-    """The files that all clients change, and the histories of all of them.
+    """The histories of the files that all clients change.
 
-    :ivar histories: operations by path.
+    :ivar histories: the operations on each file, keyed by path.
     """
 
     def __init__(self) -> None:
@@ -46,7 +47,7 @@ class Shared:
         self._generations = [0] * SHARED_FILES
 
     def choose(self, rng: random.Random) -> str:
-        """The path of one of those in use."""
+        """Return the path of a random shared file that is in use."""
         number = rng.randrange(SHARED_FILES)
         path = f"/shared-{number}.{self._generations[number]}"
         if len(self.histories.setdefault(path, [])) >= MAX_SHARED_OPERATIONS:
@@ -57,7 +58,7 @@ class Shared:
 
 
 class Sharer(Neighbour):
-    """What one client does to them."""
+    """A client that operates on the shared files."""
 
     def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
         super().__init__(world, name, trees)
@@ -80,7 +81,7 @@ class Sharer(Neighbour):
                 raise
 
     async def _shared_edit(self) -> None:
-        """Over the version that was read and no other: nothing that others write is lost."""
+        """Edit the version that was read, conditionally, so that no concurrent write is lost."""
         path, value = self._shared.choose(self._random), self._new_value()
         began, texts = self._world.seconds, ["", ""]
 
@@ -143,7 +144,7 @@ class Sharer(Neighbour):
         self._record(path, began, kind=Kind.READ, value=value)
 
     async def _shared_hold(self) -> None:
-        """What is read later is what was there when the file was opened (R19)."""
+        """Open a file and read it later. The read must return the version that was opened (R19)."""
         path = self._shared.choose(self._random)
         began = self._world.seconds
         try:
@@ -162,7 +163,7 @@ class Sharer(Neighbour):
             self._record(path, began, kind=Kind.READ, value=value, ended=ended)
 
     def _new_value(self) -> str:
-        """That nobody wrote before."""
+        """Return a value that no client has written before."""
         self._count += 1
         return f"{self.name}:{self._count};"
 
@@ -176,7 +177,7 @@ class Sharer(Neighbour):
         ended: float | None = None,
         before: str | None = None,
     ) -> None:
-        """:param ended: now, where it is not said."""
+        """Add an operation to the file's history. `ended` defaults to the current time."""
         self._shared.histories[path].append(
             Operation(
                 client=self.name,

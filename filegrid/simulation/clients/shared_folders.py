@@ -1,7 +1,6 @@
-"""Folders in which all clients make, write, copy, rename, remove and look at the same few paths.
+"""A workload in which all clients create, copy, rename, remove and read the same few paths.
 
-What all of them were told is judged in the end
-(:mod:`filegrid.simulation.checkers.linearizable`).
+:mod:`filegrid.simulation.checkers.linearizable` checks the recorded histories at the end.
 """
 
 from __future__ import annotations
@@ -29,33 +28,33 @@ from filegrid.simulation.violation import ERRORS_PROMISE, Broken
 from filegrid.simulation.world import World
 
 MAX_CALLS = 40
-"""On one tree, before another takes its place: long histories take long to judge."""
+"""The number of calls after which a new shared tree is used. Long histories are slow to check."""
 
 BURSTS = (1, 1, 2, 4)
-"""Calls one right after the other: who rests long meets nobody."""
+"""The numbers of back-to-back calls. Bursts make calls of different clients overlap."""
 
 VERBS = ("make", "make", "write", "write", "rename", "rename", "remove", "read", "names_in")
 
 REFUSALS = (AlreadyExists, FolderNotEmpty, InvalidRequest, IsAFolder, NoSuchPath, NotAFolder)
-"""What the others have done may be in the way."""
+"""The errors that other clients' changes can legitimately cause."""
 
 
 class Trees:
-    """The folders at the top in which all work, and what they were told there."""
+    """The histories of the top-level folders that all clients change."""
 
     def __init__(self) -> None:
         self.histories: dict[str, list[Call]] = {}
         self._looked_through: set[str] = set()
 
     def to_look_through(self) -> Iterator[str]:
-        """In the end; each is given out once."""
+        """Yield each top-level folder once, across all callers, for the final check."""
         for top in self.histories:
             if top not in self._looked_through:
                 self._looked_through.add(top)
                 yield top
 
     def now(self) -> str:
-        """The one in use."""
+        """Return the top-level folder that is currently in use."""
         top = next(reversed(self.histories), "")
         if not top or len(self.histories[top]) >= MAX_CALLS:
             top = f"tree-{len(self.histories)}"
@@ -64,7 +63,7 @@ class Trees:
 
 
 class Neighbour(Actor):
-    """What one client does there."""
+    """A client that operates on the shared folders."""
 
     def __init__(self, world: World, name: str, trees: Trees) -> None:
         super().__init__(world, name)
@@ -103,14 +102,14 @@ class Neighbour(Actor):
             await self._call(verb, (path,), self._names_in(text))
 
     async def _copies_at_once(self) -> bool:
-        """Not before the heads agree on what they know: until then bytes are read and written."""
+        """Return whether all heads support atomic copies. Until then a copy reads and rewrites."""
         try:
             return await heads_support(self.client.access.session, Level.RIGHTS)
         except NOT_DONE:
             return False
 
     def _some_path(self, top: str) -> Names:
-        """The tree is small, and its topmost folder is there as a rule."""
+        """Return a random path in a small tree. The top-level folder itself is never chosen."""
         return top, *self._random.choices("ab", k=self._random.choice((1, 1, 2, 3)))
 
     async def _content_of(self, path: str) -> str:
@@ -122,7 +121,7 @@ class Neighbour(Actor):
     async def _call(
         self, verb: str, arguments: tuple[Any, ...], work: Awaitable[object]
     ) -> Call | None:
-        """None where it was not done, or not answered."""
+        """Await and record a call. Return the record, or None if the grid refused the call."""
         began, ended = self._world.seconds, UNKNOWN
         outcome: object = None
         try:
@@ -153,16 +152,16 @@ class Neighbour(Actor):
         return call
 
     async def check(self) -> None:
-        """What is there in the end has to be explained as well."""
+        """List the final contents of the shared trees, so that they are part of the history."""
         for top in self._trees.to_look_through():
             folders: list[Names] = [(top,)]
             while folders:
                 folder = folders.pop()
                 call = await self._call("names_in", (folder,), self._names_in(_text(folder)))
                 if call is None:
-                    what = f"{_text(folder)} cannot be listed after all was mended"
+                    what = f"cannot list {_text(folder)} after all faults were cleared"
                     raise Broken(ERRORS_PROMISE, what)
-                if isinstance(call.outcome, tuple):  # else it is a file
+                if isinstance(call.outcome, tuple):  # otherwise it is a file
                     folders += [(*folder, name) for name in call.outcome]
 
 

@@ -1,6 +1,6 @@
-"""What a tree of files and folders does, in a few lines: what the grid's namespace is held against.
+"""A minimal reference model of a file tree, against which the grid's namespace is checked.
 
-It keeps nothing of how the grid does it, and raises the errors that clients get.
+The model shares no logic with the grid, but raises the same errors that clients receive.
 """
 
 from __future__ import annotations
@@ -18,23 +18,26 @@ from filegrid.errors import (
 )
 
 Names: TypeAlias = tuple[str, ...]
-"""A path; the root has none."""
+"""A path as a tuple of components. The root is the empty tuple."""
 
 V = TypeVar("V")
 
 
 class Tree(Generic[V]):
-    """:ivar nodes: what each file holds, by its path, and None for a folder."""
+    """An in-memory tree of files and folders.
+
+    :ivar nodes: the contents of each file, or None for a folder, keyed by path.
+    """
 
     def __init__(self, nodes: Iterable[tuple[Names, V | None]] = (((), None),)) -> None:
         self.nodes = dict(nodes)
 
     def throw_away(self, path: Names) -> None:
-        """It goes with all that is below it."""
+        """Remove a path and all its descendants."""
         for one in self.below(path):
             del self.nodes[one]
 
-    # What clients do.
+    # Client operations.
 
     def make(self, path: Names, parents: bool) -> None:
         for depth in range(1, len(path)):
@@ -98,7 +101,7 @@ class Tree(Generic[V]):
         self.need_folder(path)
         return tuple(sorted(one[-1] for one in self.nodes if one and one[:-1] == path))
 
-    # What they rest on.
+    # Helpers.
 
     def need_folder(self, path: Names) -> None:
         for depth in range(len(path) + 1):
@@ -113,5 +116,5 @@ class Tree(Generic[V]):
             raise NoSuchPath("")
 
     def below(self, path: Names) -> list[Names]:
-        """It and all below it."""
+        """Return the path and all its descendants."""
         return [one for one in self.nodes if one[: len(path)] == path]

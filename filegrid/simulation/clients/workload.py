@@ -1,7 +1,6 @@
-"""Clients that remember: what the grid told them, and what they may therefore expect of it.
+"""The main workload: clients that verify the grid against the writes it has acknowledged.
 
-Each client has a folder in which nobody else changes anything, so that it knows what must be
-there.
+Each client has a private folder, so it knows what that folder must contain.
 """
 
 from __future__ import annotations
@@ -15,30 +14,30 @@ from filegrid.simulation.violation import BYTES_PROMISE, ERRORS_PROMISE, KEPT_PR
 from filegrid.simulation.world import World
 
 MAX_FILES = 30
-"""In the folder of one client."""
+"""The maximum number of entries in one client's folder."""
 
 SMALL_BYTES = (0, 50, 3000, 40_000)
 LARGE_BYTES = 300_000
-"""Of two chunks."""
+"""The size of a file that spans two chunks."""
 
 APPENDS = 4
 
 APPENDED_BYTES = (*SMALL_BYTES, 100_000, 150_000)
-"""Soon a file is long enough for appends to leave parts of chunks."""
+"""The sizes of appends. Files soon grow long enough for appends to create extents."""
 
 EDIT_GAPS_BYTES = (0, 0, 100, 300_000)
-"""A change may begin so far behind the end."""
+"""How far past the end of a file an edit may start."""
 
 MAX_JOINED_BYTES = 1_000_000
-"""Joined files are joined again."""
+"""The size limit for concatenated files, which may themselves be concatenated again."""
 
 
 class User(Sharer):
-    """One client with files of its own, which also changes those that all share.
+    """A client that works on private files as well as on the shared files and folders.
 
-    :ivar contents: what each file in its folder must hold, one of several where that is not known;
-        None for a folder.
-    :ivar absent: paths of which it is known that nothing is there; :ivar maybe: of which it is not.
+    :ivar contents: the possible contents of each private file, or None for a folder.
+    :ivar absent: paths that are known not to exist.
+    :ivar maybe: paths whose existence is unknown.
     """
 
     def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
@@ -74,7 +73,7 @@ class User(Sharer):
         chance = self._random.random()
         if chance < 0.03:
             length = LARGE_BYTES
-        elif chance < 0.08 and self._world.scenario.has_copies:  # to be joined by whole chunks
+        elif chance < 0.08 and self._world.scenario.has_copies:  # a whole chunk, for joins
             length = self._world.grid.grid_settings.chunk_bytes
         return self._new_content(length)
 
@@ -107,20 +106,22 @@ class User(Sharer):
         contents = self.contents[path]
         assert contents is not None
         if done:
-            # What is not known of an earlier change may still come, and over this one.
+            # An earlier write with an unknown outcome may still be applied after this one.
             self.contents[path] = {content} if len(contents) == 1 else contents | {content}
         elif done is None:
             self.contents[path] = contents | {content}
 
     async def _append(self) -> None:
-        """Some in a row, as to a log: they go on where others have left parts of a chunk."""
+        """Append several times in a row, as to a log, so that appends follow existing extents."""
         path = self._some_file()
         for _ in range(APPENDS):
             if path is None or not await self._append_to(path):
                 return
 
     async def _append_to(self, path: str) -> bool:
-        """One that were applied twice would be there twice. Whether more can follow."""
+        """Append to a file, and return whether more appends can follow. Duplicates are
+        detectable.
+        """
         contents = self.contents[path]
         if contents is None or len(contents) != 1:
             return False
@@ -133,7 +134,7 @@ class User(Sharer):
         return bool(done)
 
     async def _edit(self) -> None:
-        """At some places, and perhaps shorter or longer then."""
+        """Edit a file at a few offsets, which may also shorten or extend it."""
         path = self._some_file()
         contents = self.contents[path] if path is not None else None
         if path is None or contents is None or len(contents) != 1:
@@ -143,7 +144,7 @@ class User(Sharer):
         editing, new = edit(self.client, path, lambda _: edits), edited(content, edits)
         done = await self._done(
             f"edit {path} at {[one.offset for one in edits]}",
-            # Where nothing is changed there may be no new version.
+            # An edit that changes nothing may not create a new version.
             self._note_version(editing) if new != content else editing,
         )
         if done is not False:
@@ -155,7 +156,7 @@ class User(Sharer):
         return Edit(offset, data if self._random.random() < 0.8 else b"")
 
     async def _copy(self) -> None:
-        """It holds what its source held, whatever becomes of that one."""
+        """Copy a file. The copy must keep its contents whatever happens to the source."""
         source, target = self._some_file(), self._new_path()
         if source is not None:
             contents = set(self.contents[source] or ())
@@ -163,7 +164,9 @@ class User(Sharer):
             self._note(target, done, contents)
 
     async def _join(self) -> None:
-        """Of any lengths: some share all their chunks, others none."""
+        """Concatenate two files. Depending on their lengths, the result shares all chunks or
+        none.
+        """
         sources = [path for path in (self._some_file(), self._some_file()) if path is not None]
         contents = [self.contents[path] or set() for path in sources]
         if len(sources) < 2 or any(len(one) > 1 for one in contents):
@@ -176,7 +179,7 @@ class User(Sharer):
             self._note(target, done, {whole})
 
     async def _rename(self) -> None:
-        """One that were applied twice would find nothing to rename."""
+        """Rename a file. A rename that was applied twice would fail with a missing source."""
         source = self._some_file()
         if source is None or len(self.contents[source] or ()) != 1:
             return
@@ -222,7 +225,7 @@ class User(Sharer):
             return False
         end = None if length is None else offset + length
         if data not in [one[offset:end] for one in contents]:
-            raise Broken(BYTES_PROMISE, f"{path} has other contents than were acknowledged")
+            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
         return True
 
     async def _list(self) -> None:
@@ -236,26 +239,29 @@ class User(Sharer):
         if listed is None:
             return False
         if missing := self.contents.keys() - listed:
-            raise Broken(KEPT_PROMISE, f"{sorted(missing)} were acknowledged and are not there")
+            raise Broken(KEPT_PROMISE, f"{sorted(missing)} were acknowledged but are missing")
         if back := listed & (self.absent - self.maybe):
-            raise Broken(KEPT_PROMISE, f"{sorted(back)} surely failed, or left, and are there")
+            raise Broken(
+                KEPT_PROMISE,
+                f"{sorted(back)} exist although they were removed or their creation failed",
+            )
         if strange := listed - self.contents.keys() - self.maybe:
-            raise Broken(KEPT_PROMISE, f"nobody made {sorted(strange)}")
+            raise Broken(KEPT_PROMISE, f"{sorted(strange)} exist but were never created")
         return True
 
     async def _names(self) -> set[str]:
         return {stat.path async for stat in self.client.listdir(self.folder)}
 
-    # In the end.
+    # Final check.
 
     async def check(self) -> None:
-        """All that was acknowledged is there, whole; what surely failed is not.
+        """Verify that acknowledged changes are intact and rejected ones are absent.
 
-        :raises Broken: where it is not so, or where the grid does not answer.
+        :raises InvariantViolation: if they are not, or if the grid does not answer.
         """
         if self.contents and not await self._list_folder():
-            raise Broken(ERRORS_PROMISE, f"{self.folder} cannot be listed after all was mended")
+            raise Broken(ERRORS_PROMISE, f"cannot list {self.folder} after all faults were cleared")
         for path, contents in self.contents.items():
             if contents is not None and not await self._read_file(path, whole=True):
-                raise Broken(ERRORS_PROMISE, f"{path} cannot be read after all was mended")
+                raise Broken(ERRORS_PROMISE, f"cannot read {path} after all faults were cleared")
         await super().check()

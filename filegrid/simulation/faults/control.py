@@ -10,11 +10,13 @@ from filegrid.simulation.grid import Machine
 from filegrid.simulation.world import World
 
 MAX_CHUNK_SERVERS_DOWN = 2
-"""With more there would be nothing to do for the clients."""
+"""The limit on stopped chunk servers. With more of them down, clients could make no progress."""
 
 
 class FaultControl:
-    """Decides when faults may happen, which machine they hit, and when they end."""
+    """The scheduler that decides when faults may happen, which machine they hit and when they
+    end.
+    """
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -22,15 +24,15 @@ class FaultControl:
         self._spared_until = 0.0
 
     def spare(self, seconds: float) -> None:
-        """Nothing befalls anybody for so long."""
+        """Suppress all new faults for `seconds`."""
         self._spared_until = self._grid.clock.seconds() + seconds
 
     def may_strike(self) -> bool:
-        """Whether the storm lasts, and nobody is spared."""
+        """Return whether the fault phase is still running and faults are not suppressed."""
         return not self._world.calm and self._grid.clock.seconds() >= self._spared_until
 
     def head(self, strike: Strike) -> Machine | None:
-        """The leader more often than others."""
+        """Choose the head that a fault hits, with a bias towards the leader."""
         leader = self._grid.leader()
         if leader is not None and strike.whom < 0.5:
             return leader
@@ -52,13 +54,13 @@ class FaultControl:
         if machine.node is None and machine in self._grid.machines:
             self._world.note(f"start {machine.name}")
             machine.disk.heal()
-            machine.kill()  # where it was told to stop and has not ended yet
+            machine.kill()  # in case a clean shutdown is still in progress
             try:
                 machine.start().addErrback(self._world.failed)
             except GridError as error:
                 self._world.note(f"{machine.name} does not start: {error}")
                 if machine.is_first_release and isinstance(error, UnsupportedVersion):
-                    machine.is_first_release = False  # there is no way back any more
+                    machine.is_first_release = False  # a downgrade is no longer possible
                     self.restart(machine)
 
     def later(self, strike: Strike, work: Callable[[], object]) -> None:

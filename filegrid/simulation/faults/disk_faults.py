@@ -1,6 +1,6 @@
-"""What befalls the disks of a simulated grid, as far as its promises allow it.
+"""Inject disk faults, within the failure budget that the grid must tolerate.
 
-Of heads a majority keeps its disks, and of each chunk at least one replica stays (R3, R16).
+A majority of heads keeps its disks, and at least one replica of each chunk survives (R3, R16).
 """
 
 from __future__ import annotations
@@ -29,22 +29,23 @@ from filegrid.simulation.world import World
 from filegrid.storage.data_folder import NODE_FILE
 
 FULL_BYTES = 260 * 1024 * 1024
-"""Of a disk on which hardly more than the reserve fits."""
+"""The capacity of a disk that holds little more than the reserve."""
 
 MEETING_SECONDS = 3.0
-"""Within this a head has met the others that can be reached so soon."""
+"""The time within which a restarted head contacts all heads that are readily reachable."""
 
 
 class Damage:
-    """Each kind returns whether there was something to do, as those of the misfortune do.
+    """The injector of disk faults. Each fault function returns whether it had any effect.
 
-    :ivar tell_wiped: called with the chunks on a disk that is emptied; :ivar tell_rotten: with one
-        of which a replica is damaged; :ivar tell_gone_back: with a chunk server whose disk does.
-    :ivar damaged_at: replicas by server, and when each was damaged the last time.
-    :ivar emptied_at: chunk servers, and when their disks lost what was on them the last time.
-    :ivar outdated: heads whose disks lack what others were told of them, and until when these must
-        have met them.
-    :ivar was_full: whether a chunk server had no room at any time.
+    :ivar tell_wiped: called with the chunks of a disk that is wiped.
+    :ivar tell_rotten: called with the chunk of a replica that is corrupted.
+    :ivar tell_gone_back: called with the name of a chunk server whose disk is rolled back.
+    :ivar damaged_at: the time of the last corruption, keyed by server and chunk.
+    :ivar emptied_at: the time at which each chunk server last lost the contents of its disks.
+    :ivar outdated: heads whose disks were rolled back, and the deadline for detecting each
+        rollback.
+    :ivar was_full: whether any chunk server has run out of space.
     """
 
     def __init__(self, world: World, control: FaultControl) -> None:
@@ -82,17 +83,20 @@ class Damage:
         }
 
     def _break_disk(self, strike: Strike, machine: Machine | None) -> bool:
-        """Its next sync fails, and others after it. In some cases the power fails once the node is
-        up again: what it took for written may be gone."""
+        """Make the next few syncs of a disk fail.
+
+        Sometimes the power also fails after the node has restarted, so data that it considered
+        written may be lost.
+        """
         if machine is None or machine.node is None:
             return False
         code = errno.EIO if strike.amount < 0.7 else errno.ENOSPC
         machine.disk.fail_next("datasync", code, times=1 + int(strike.amount * 4))
         self.was_full = self.was_full or code == errno.ENOSPC
-        # What is to take back what was not synced may fail, too: the next start finds it.
+        # The truncation that discards unsynced data may fail too; the next startup finds that data.
         machine.disk.fail_next("truncate", code)
         if machine in self._grid.heads and strike.amount % 0.02 < 0.01:
-            machine.disk.fail_next("select", errno.EIO)  # of its state, likely before that
+            machine.disk.fail_next("select", errno.EIO)  # a database read, which likely comes first
 
         def mend() -> None:
             machine.disk.heal()
@@ -134,7 +138,7 @@ class Damage:
         return self._world.note(f"slow down the disk of {machine.name}")
 
     def _starve(self, strike: Strike, machine: Machine | None) -> bool:
-        """Other programs have all descriptors of the machine."""
+        """Exhaust the machine's file descriptors, as other programs might."""
         if machine is None or machine.node is None:
             return False
         machine.disk.starved = True
@@ -153,12 +157,14 @@ class Damage:
         return self._fill(strike, [machine], FULL_BYTES)
 
     def _fill_heads(self, strike: Strike) -> bool:
-        """Their disks have no room for new names; for removals they do (R22)."""
+        """Fill the heads' disks so that creations are rejected but removals still succeed (R22)."""
         return self._fill(strike, [*self._grid.heads], disk_space.RESERVE_BYTES // 2)
 
     def _full_head(self, strike: Strike) -> bool:
-        """Others leave next to nothing of its disk. It ends where its log finds no room any more,
-        and starts again once there is some."""
+        """Leave a head almost no disk space.
+
+        The head exits if its log cannot grow, and restarts once space is available.
+        """
         machine = self._control.head(strike)
         if machine is None or machine.node is None:
             return False
@@ -184,7 +190,7 @@ class Damage:
         return self._world.note(f"fill the disk of {names}")
 
     def _wipe_head(self, strike: Strike) -> bool:
-        """Only where the others have what it has, and a majority keeps its disks (R3)."""
+        """Wipe a head's disk if all heads are voters and a majority keeps its disks (R3)."""
         machine, heads = self._control.head(strike), len(self._grid.heads)
         if machine is None or not self._world.all_heads_vote() or 2 * (heads - 1) <= heads:
             return False
@@ -195,11 +201,11 @@ class Damage:
         return True
 
     def _old_head(self, strike: Strike) -> bool:
-        """Its machine goes back to a snapshot, which is found out by what others were told.
+        """Roll a head back to a disk snapshot, which the other heads must detect.
 
-        They remember that as long as they run: so it happens only where all are up and linked, and
-        until they have met it nothing else befalls heads. Beyond that it is damage to more than one
-        at once (R3).
+        The other heads remember its progress only while they run. The rollback therefore happens
+        only if all heads are up and connected, and faults are suppressed until they have contacted
+        it. Anything more would be a simultaneous failure of several heads (R3).
         """
         machine = self._control.head(strike)
         if machine is None or not self._can_go_back(machine):
@@ -209,8 +215,9 @@ class Damage:
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _can_go_back(self, machine: Machine) -> bool:
-        """Whether all heads are well, vote and hear each other soon, and others know what its disk
-        has."""
+        """Return whether all heads are healthy, connected voters and one knows this disk's
+        progress.
+        """
         heads, names = self._world.running_heads(), [one.name for one in self._grid.heads]
         node = machine.node
         if not isinstance(node, Head) or len(heads) < 3 or not self._world.all_heads_vote():
@@ -223,7 +230,7 @@ class Damage:
         )
 
     def _told_by(self, node: Head) -> list[DiskProgress]:
-        """What each other head knows of the disk of this one."""
+        """Return each other head's record of this head's disk progress."""
         heads = self._world.running_heads()
         return [one._rollback.told(node._election.me) for one in heads if one is not node]
 
@@ -246,14 +253,16 @@ class Damage:
         self._grid.clock.callLater(MEETING_SECONDS, self._replace, machine)
 
     def _replace(self, machine: Machine) -> None:
-        """It was told to empty its disk, and was not started meanwhile."""
+        """Wipe and restart a head that is still down after it exited because of an outdated
+        disk.
+        """
         if isinstance(machine.fatal, OutdatedDisk) and machine.node is None:
             self._world.note(f"{machine.name} gets an empty disk")
             machine.disk.wipe()
             self._control.restart(machine)
 
     def _wipe_chunk_server(self, strike: Strike) -> bool:
-        """Only where every chunk has a whole replica elsewhere."""
+        """Wipe a chunk server's disks if every chunk has intact replicas elsewhere."""
         machine = self._control.chunk_server(strike)
         if machine is None or not self._can_spare(machine):
             return False
@@ -267,7 +276,7 @@ class Damage:
         return True
 
     def _unmount_disk(self, strike: Strike) -> bool:
-        """One of a server's disks is gone for a while."""
+        """Unmount one of a chunk server's disks for a while."""
         machine = self._control.chunk_server(strike)
         folder = pick(machine.folders, strike.amount) if machine is not None else None
         if machine is None or folder is None or not machine.disk.exists(f"{folder}/{NODE_FILE}"):
@@ -287,7 +296,7 @@ class Damage:
             machine.disk.mount(folder)
 
     def _old_chunk_server(self, strike: Strike) -> bool:
-        """Its machine goes back to a snapshot, where every chunk has whole replicas elsewhere."""
+        """Roll a chunk server back to a snapshot if every chunk has intact replicas elsewhere."""
         machine = self._control.chunk_server(strike)
         if machine is None or machine.node is None or machine.disk.unmounted:
             return False
@@ -306,13 +315,15 @@ class Damage:
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _tell_emptied(self, machine: Machine) -> None:
-        """What lies on its disks is about to go."""
+        """Record that a server's disks are about to lose their contents."""
         self.tell_wiped(stored_chunks(machine))
         self.emptied_at[machine.name] = self._world.seconds
 
     def _can_spare(self, machine: Machine) -> bool:
-        """Whether each chunk has more than one replica beside those of a server, also what it
-        stored and a client is about to publish."""
+        """Return whether every chunk has at least two good replicas on other servers.
+
+        This includes chunks on this server that a client is about to publish.
+        """
         named = named_chunks(self._grid)
         if named is None:
             return False
@@ -325,12 +336,11 @@ class Damage:
         )
 
     def _good(self, chunk_id: ChunkId, holders: set[str]) -> set[str]:
-        """Those whose replica was never damaged, found or not."""
+        """Return the holders whose replica has never been corrupted."""
         return {name for name in holders if (name, chunk_id) not in self.damaged_at}
 
     def _damage(self, strike: Strike, damage: Callable[[Machine, Chunk], bool]) -> bool:
-        """Something happens to one replica, of the first chunk that can be struck and has others
-        that are good."""
+        """Corrupt one replica of the first suitable chunk that has at least two good replicas."""
         chunks = [one.chunk for one in named_chunks(self._grid) or ()]
         there, first = where_stored(self._grid), int(strike.whom * len(chunks))
         for chunk in chunks[first:] + chunks[:first]:
@@ -345,5 +355,5 @@ class Damage:
         return False
 
     def is_rotten(self, machine: Machine, chunk_id: ChunkId) -> bool:
-        """Whether this replica was damaged."""
+        """Return whether a fault has corrupted this replica."""
         return (machine.name, chunk_id) in self.damaged_at

@@ -1,8 +1,8 @@
-"""What carries out the strikes, as far as the grid's promises allow them.
+"""Inject scheduled faults, within the failure budget that the grid must tolerate.
 
-The promises hold within a budget: the disks of a majority of the heads stay, and of each chunk at
-least one replica does. A strike that would overdraw it, or that finds nobody to strike, does
-nothing. All else may happen at any time to any number of nodes, and is mended after a while.
+The invariants hold as long as a majority of heads keeps its disks and one replica of each chunk
+survives. A fault that would exceed this budget, or that finds no target, does nothing. Any other
+fault may hit any number of nodes at any time, and is cleared after a while.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ JITTER_SECONDS = 0.01
 
 
 class Misfortune:
-    """Everything bad that happens to one grid.
+    """The injector of all faults for one grid.
 
-    :ivar applied: how many strikes did something, by kind.
+    :ivar applied: the number of faults that had an effect, by kind.
     :ivar control: chooses the targets of faults and schedules their recovery.
-    :ivar damage: what befalls the disks.
+    :ivar damage: the injector of disk faults.
     """
 
     def __init__(self, world: World, operators: Operators) -> None:
@@ -73,14 +73,14 @@ class Misfortune:
         self._kinds["upgrade-head"] = _on(self.control.head, self._upgrade)
 
     def strike(self, strike: Strike) -> None:
-        """Do it, where it can be done."""
+        """Inject a fault, if it is possible now."""
         if not self.control.may_strike():
             return
         if self._kinds[strike.kind](strike):
             self.applied[strike.kind] += 1
 
     def heal(self) -> None:
-        """Mend everything at once."""
+        """Clear all faults at once."""
         self._world.note("heal")
         self._grid.work_seconds = 0.0001
         network = self._grid.network
@@ -95,7 +95,7 @@ class Misfortune:
         for machine in self._grid.machines:
             self._mend(machine)
 
-    # Processes.
+    # Process faults.
 
     def _kill(self, strike: Strike, machine: Machine) -> bool:
         machine.kill()
@@ -125,7 +125,7 @@ class Misfortune:
         return self._world.note(f"pause {machine.name}")
 
     def _upgrade(self, strike: Strike, machine: Machine) -> bool:
-        """It goes on with this release, or with the first one: as it is, or set up anew."""
+        """Restart a head with the current release or with 0.1.0, sometimes on an empty disk."""
         machine.is_first_release = strike.amount < 0.5
         release = "the first release" if machine.is_first_release else "this release"
         self._world.note(f"{machine.name} is to run {release}")
@@ -133,7 +133,7 @@ class Misfortune:
         return is_new or self._stop(strike, machine)
 
     def _power(self, strike: Strike) -> bool:
-        """All machines lose power at once."""
+        """Cut the power of all machines at once."""
         self._world.note("power fails")
         for machine in self._grid.machines:
             if machine.node is not None:
@@ -142,7 +142,7 @@ class Misfortune:
         return True
 
     def _roll(self, strike: Strike) -> bool:
-        """All machines of a role are restarted in good order, one after the other."""
+        """Perform a clean rolling restart of all heads or all chunk servers."""
         machines = self._grid.heads if strike.whom < 0.5 else self._grid.chunk_servers
 
         def stop(machine: Machine) -> None:
@@ -167,7 +167,7 @@ class Misfortune:
             machine.mend_disk()
             machine.resume()
 
-    # The network.
+    # Network faults.
 
     def _isolate(self, strike: Strike, machine: Machine) -> bool:
         self._cut(strike, [(machine.name, other) for other in self._others(machine)], both=True)
@@ -182,7 +182,9 @@ class Misfortune:
         return self._world.note(f"part {machine.name} from the other heads")
 
     def _part_servers(self, strike: Strike) -> bool:
-        """A head is cut off from all chunk servers, or from all but one, and from nobody else."""
+        """Cut a head off from all chunk servers, or all but one, and leave its other links
+        intact.
+        """
         machine = self.control.head(strike)
         if machine is None:
             return False
@@ -191,7 +193,7 @@ class Misfortune:
         return self._world.note(f"part {machine.name} from {len(servers)} chunk servers")
 
     def _isolate_rack(self, strike: Strike) -> bool:
-        """A rack's switch fails, often for long enough to find its servers dead."""
+        """Fail a rack's switch, often for long enough that its servers are declared dead."""
         racks = sorted({one.settings.node.rack for one in self._grid.chunk_servers})
         if len(racks) < 2:
             return False
@@ -224,7 +226,7 @@ class Misfortune:
         return self._world.note(f"cut {client} off")
 
     def _flap(self, strike: Strike) -> bool:
-        """A way that comes and goes."""
+        """Repeatedly cut and restore some of a machine's links."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         ways = [(machine.name, other) for other in self._some_others(strike, machine)]
@@ -242,8 +244,10 @@ class Misfortune:
             change(here, there)
 
     def _reset(self, strike: Strike) -> bool:
-        """All connections of a machine break, and may be made again at once; the other ends may
-        not hear of it, as when a firewall on the way forgets them."""
+        """Reset all connections of a machine; it may reconnect at once.
+
+        The peers may not be notified, as when a firewall drops its connection state.
+        """
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         told = strike.amount < 0.5
@@ -260,7 +264,7 @@ class Misfortune:
         return self._world.note(f"slow {machine.name} by {seconds} s")
 
     def _narrow(self, strike: Strike) -> bool:
-        """Little passes to and from a machine."""
+        """Throttle the bandwidth to and from a machine."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         width = (3e4, 3e5, 2e6)[int(strike.amount * 3)]
@@ -271,7 +275,7 @@ class Misfortune:
         return self._world.note(f"little passes to {machine.name}")
 
     def _set_weather(self, machine: Machine, **values: float) -> None:
-        """To and from a machine."""
+        """Set the conditions of all links to and from a machine."""
         for other in self._others(machine):
             for way in ((machine.name, other), (other, machine.name)):
                 for name, value in values.items():
@@ -306,10 +310,10 @@ class Misfortune:
 
         self.control.later(strike, mend)
 
-    # Clocks.
+    # Clock faults.
 
     def _wall_clock(self, strike: Strike) -> bool:
-        """One machine's clock for people jumps; nothing may depend on it."""
+        """Make one machine's wall clock jump. Correctness must not depend on the wall clock."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         machine.wall_offset_seconds = (strike.amount - 0.5) * 10 * 86_400
@@ -319,7 +323,7 @@ class Misfortune:
 def _on(
     choose: Callable[[Strike], Machine | None], strike_one: Callable[[Strike, Machine], bool]
 ) -> Callable[[Strike], bool]:
-    """A strike against a node that runs."""
+    """Return a fault function that chooses a machine and hits it if its node is running."""
 
     def strike(strike: Strike) -> bool:
         machine = choose(strike)

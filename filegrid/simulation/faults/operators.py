@@ -1,7 +1,7 @@
-"""The people who tend a simulated grid: machines come and go for good, and orders are given.
+"""Simulated operators, who add and remove machines and run administrative commands.
 
-What they ask for may be refused, or be overtaken by something worse; they ask again, or give up
-until another time. A machine is switched off for good only when the grid says that it may be.
+A command may be refused or be disrupted by a fault, in which case the operators retry or give up.
+They decommission a machine only when the grid reports that this is safe.
 """
 
 from __future__ import annotations
@@ -23,20 +23,20 @@ from filegrid.simulation.world import World
 NAME = "operator"
 
 MAX_ADDED = 2
-"""Chunk servers, and heads, in one run."""
+"""The maximum number of chunk servers, and of heads, that are added in one run."""
 
 DRAIN_SECONDS = 30.0
-"""That a server stays drained, at least."""
+"""The minimum time for which a server stays drained."""
 
 LOOK_SECONDS = 1.0
 PATIENCE_SECONDS = 120.0
-"""For a machine that is to leave; after that it stays."""
+"""The time to wait for a drain before the removal of a chunk server is abandoned."""
 
 
 class Operators:
-    """What they do; each kind returns whether there was something to do.
+    """The operators' actions. Each action returns whether it had anything to do.
 
-    :ivar client: which may also give orders.
+    :ivar client: a client with an operator certificate.
     """
 
     def __init__(self, world: World) -> None:
@@ -61,16 +61,18 @@ class Operators:
         }
 
     async def settle(self) -> None:
-        """End what was begun; with everything mended the grid must take it.
+        """Finish or undo pending operations, which must succeed once all faults are cleared.
 
-        :raises Broken: where it does not.
+        :raises InvariantViolation: if a removal does not finish in time.
         """
-        await self._world.becomes("a machine is still to leave", lambda: not self._leaving)
+        await self._world.becomes(
+            "the removal of a machine has not finished", lambda: not self._leaving
+        )
         for machine in self._grid.heads:
             await self.client.add_head(machine.name, str(machine.settings.address))
         here = {machine.name for machine in self._grid.chunk_servers}
         for server in (await self.client.status())["chunk_servers"]:
-            # One that is not back yet may be to leave as well; of those status tells that first.
+            # A server that is still down may also be draining, but its state does not show that.
             if server["name"] in here and server["state"] != "live":
                 await self.client.drain(server["name"], undo=True)
 
@@ -80,7 +82,7 @@ class Operators:
         return await session.call(head_pb2.GetStatus(), head_pb2.Status)
 
     async def read_warnings(self, warnings: Iterable[str]) -> None:
-        """After many faults more may have been given up than the grid takes away unasked."""
+        """Discard unknown chunks if the grid advises it, because there are too many to collect."""
         if any("discard-unknown" in one for one in warnings):
             await self.client.discard_unknown()
 
@@ -94,7 +96,7 @@ class Operators:
 
     def _add_head(self, strike: Strike) -> bool:
         if self._added(Role.HEAD) >= MAX_ADDED or not self._world.all_heads_vote():
-            return False  # one more would need a majority with those that lost their disks
+            return False  # the new quorum would depend on heads that lost their disks
         if len(self._grid.heads) > self._usual(Role.HEAD):
             return False
         machine = self._grid.add_head()
@@ -109,13 +111,16 @@ class Operators:
             self._joining.discard(machine.name)
 
     def _remove_head(self, strike: Strike) -> bool:
-        """Where one was added before: there are as many as in the beginning, or one more. One of
-        the first stays: clients and nodes are configured with those."""
+        """Remove a head if one was added earlier, so that the count returns to the initial one.
+
+        At least one of the original heads stays, because clients and nodes are configured with
+        their addresses.
+        """
         machine = pick(self._grid.heads, strike.whom)
         if machine is None or len(self._grid.heads) <= self._usual(Role.HEAD) or self._leaving:
             return False
         if machine.name in self._joining:
-            return False  # of two orders at once either may come last
+            return False  # concurrent add and remove commands could apply in either order
         left = {one.settings.address for one in self._grid.heads if one is not machine}
         if left.isdisjoint(self._grid.head_addresses):
             return False
@@ -123,13 +128,13 @@ class Operators:
 
     async def _retire_head(self, machine: Machine) -> None:
         await self.client.remove_head(machine.name)
-        # From here on it leaves, sooner or later, whatever we do.
+        # The removal is now irreversible and will complete eventually.
         while not self._has_left(machine):
             await self._world.sleep(LOOK_SECONDS)
         self._switch_off(machine)
 
     def _has_left(self, machine: Machine) -> bool:
-        """Whether that it has no vote is committed."""
+        """Return whether the removal of the head from the voters is committed."""
         leader = self._grid.leading()
         if leader is None or leader is machine.node:
             return False
@@ -149,7 +154,9 @@ class Operators:
         return self._world.note(f"add {machine.name}")
 
     def _remove_chunk_server(self, strike: Strike) -> bool:
-        """Where one was added before: drained, and switched off when that is said to be safe."""
+        """If a server was added earlier, drain one and shut it down once the grid reports it
+        drained.
+        """
         machine = pick(self._grid.chunk_servers, strike.whom)
         if (
             machine is None
@@ -180,7 +187,7 @@ class Operators:
             servers = (await self.client.status())["chunk_servers"]
         except GridError:
             return False
-        states = {one["name"]: one["state"] for one in servers}  # none while nobody leads
+        states = {one["name"]: one["state"] for one in servers}  # empty without a leader
         return machine.node is not None and states.get(machine.name) == "drained"
 
     def _drain(self, strike: Strike) -> bool:
@@ -198,19 +205,19 @@ class Operators:
         self._grid.clock.callLater(DRAIN_SECONDS + strike.seconds, undo)
         return self._ask(f"drain {name}", self.client.drain(name))
 
-    # Any.
+    # Helpers.
 
     def _usual(self, role: Role) -> int:
-        """How many machines of a role there are in the beginning."""
+        """Return the initial number of machines with this role."""
         scenario = self._world.scenario
         return scenario.heads if role is Role.HEAD else scenario.chunk_servers
 
     def _added(self, role: Role) -> int:
-        """Since then, with those that are gone again."""
+        """Return how many machines with this role were added, including those removed again."""
         return self._grid.made[role] - self._usual(role)
 
     def _switch_off(self, machine: Machine) -> None:
-        """For good: its disks are of no use to anybody any more."""
+        """Decommission a machine permanently, together with its disks."""
         self._world.note(f"switch {machine.name} off for good")
         self._grid.retire(machine)
         machine.kill()
@@ -228,7 +235,7 @@ class Operators:
         return True
 
     def _ask(self, what: str, work: Coroutine[Deferred[Any], Any, object]) -> bool:
-        """What the grid cannot do just now, it refuses."""
+        """Start an operator command in the background. The grid may refuse it."""
         self._world.note(what)
         Deferred.fromCoroutine(work).addErrback(self._refused, what)
         return True

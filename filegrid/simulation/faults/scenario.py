@@ -1,4 +1,4 @@
-"""What a seed decides before a run begins: the strikes, and when each of them falls."""
+"""Scenarios, and the fault schedule that a seed determines before a run starts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ FAULTS = (
     *("narrow", "roll", "fill-heads", "part-servers", "upgrade-head"),
     *("starve-head", "starve-chunk", "isolate-rack", "full-head"),
 )
-"""Kinds of strikes, as `filegrid simulate --faults` names them. Those of heads come more often."""
+"""The kinds of faults, by their names in `filegrid simulate --faults`. Head faults are
+likeliest.
+"""
 
 _WEIGHTS = {kind: 3 if "head" in kind else 2 if "chunk" in kind else 1 for kind in FAULTS}
 
@@ -30,22 +32,23 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scenario:
-    """A run but for its seed.
+    """The parameters of a simulation run, except for the seed.
 
-    :ivar seconds: simulated, of the storm; the calm comes on top.
-    :ivar disks: of each chunk server.
-    :ivar seconds_per_strike: on average; in some runs they come much closer together.
-    :ivar strikes: their numbers, where not all of them are to fall.
-    :ivar sections: of the nodes' settings, by name, where they differ from the defaults.
-    :ivar is_first_release: heads run the first release at the beginning.
-    :ivar drill: with which of `checkers.DRILLS` it ends; empty: the seed draws one.
-    :ivar has_guest: one more client has few rights; not where the log cannot have grants at first.
-    :ivar has_copies: clients copy and join files too.
-    :ivar has_edits: clients change files in the middle too, as mounts do.
-    :ivar has_owner: one more client says who may read its files.
-    :ivar inline_bytes: files up to this length are published with their contents.
-    :ivar varied: each seed draws the sizes of its grid, its timing, and how close its strikes come,
-        by itself: what one grid hides another shows.
+    :ivar seconds: the simulated length of the fault phase; the recovery phase is extra.
+    :ivar disks: the number of disks of each chunk server.
+    :ivar seconds_per_strike: the mean time between faults; some runs use a much shorter one.
+    :ivar strikes: the numbers of the faults to inject, or None for all.
+    :ivar sections: the sections of the node settings that differ from the defaults, by name.
+    :ivar is_first_release: whether the heads start with release 0.1.0.
+    :ivar drill: the key in `checkers.DRILLS` of the final drill; if empty, the seed chooses.
+    :ivar has_guest: whether to add a client with limited permissions; 0.1.0 heads do not support
+        it.
+    :ivar has_copies: whether clients also copy and concatenate files.
+    :ivar has_edits: whether clients also edit files in place, as the mount does.
+    :ivar has_owner: whether to add a client that sets permission bits.
+    :ivar inline_bytes: the size of the largest file that is stored inline.
+    :ivar varied: whether each seed chooses its own grid size, timing and fault rate, because
+        different grids expose different bugs.
     """
 
     seconds: float = 600.0
@@ -71,7 +74,7 @@ class Scenario:
     varied: bool = False
 
     def of(self, seed: int) -> Scenario:
-        """This one, with what the seed draws."""
+        """Return this scenario with the varied parameters chosen by `seed`."""
         if not self.varied:
             return self
         rng = random.Random(f"{seed} sizes")
@@ -100,7 +103,7 @@ class Scenario:
 
 
 def _draw_timing(rng: random.Random) -> dict[str, Any]:
-    """Of leases, probes, heartbeats and repair."""
+    """Choose random timing settings for leases, probes, heartbeats and repair."""
     heartbeat_seconds = rng.choice((0.3, 1.0, 1.0, 2.0))
     suspect_seconds = 2.5 * heartbeat_seconds
     return {
@@ -125,12 +128,13 @@ def _draw_timing(rng: random.Random) -> dict[str, Any]:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Strike:
-    """Something bad that befalls the grid.
+    """A scheduled fault.
 
-    :ivar at: simulated seconds since the storm began.
-    :ivar whom: 0 to 1, which machine; what it stands for depends on who is there then.
-    :ivar seconds: for how long.
-    :ivar amount: 0 to 1, of what the kind has much or little of.
+    :ivar at: the simulated time of the fault, in seconds since the start of the fault phase.
+    :ivar whom: a number from 0 to 1 that selects the target among the machines present at that
+        time.
+    :ivar seconds: the duration of the fault.
+    :ivar amount: a number from 0 to 1 that selects the severity or variant, depending on the kind.
     """
 
     number: int
@@ -142,12 +146,12 @@ class Strike:
 
 
 def strike_numbers(scenario: Scenario, seed: int) -> list[int]:
-    """Of all strikes of a run."""
+    """Return the numbers of all faults of a run."""
     return [one.number for one in draw_strikes(scenario.of(seed), seed)]
 
 
 def draw_strikes(scenario: Scenario, seed: int) -> list[Strike]:
-    """All of a run, in order. Leaving some out changes nothing about the others."""
+    """Return a run's faults in order. Omitting some faults does not affect the others."""
     rng = random.Random(f"{seed} strikes")
     weights = [_WEIGHTS[kind] for kind in scenario.faults]
     gap_seconds = scenario.seconds_per_strike / rng.choice((1, 1, 3, 8))
@@ -171,8 +175,8 @@ def draw_strikes(scenario: Scenario, seed: int) -> list[Strike]:
 
 
 def pick(choices: Sequence[T], whom: float) -> T | None:
-    """One of them, or None where there is none.
+    """Return one of the choices, or None if there are none.
 
-    :param whom: 0 to 1.
+    :param whom: a number from 0 to 1 that selects the choice.
     """
     return choices[int(whom * len(choices))] if choices else None

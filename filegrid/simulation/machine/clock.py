@@ -1,4 +1,4 @@
-"""The clock of a simulation."""
+"""The simulated clock and its timers."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
 
 _FEW = 256
-"""Cancelled calls that are not worth looking for, however few others there are."""
+"""The number of cancelled timers below which the heap is never compacted."""
 
 
 @implementer(IDelayedCall)
 class Timer:
-    """A call that is to come.
+    """A delayed call on the simulated clock.
 
-    :ivar func: what is called; None once it was, or was cancelled.
-    :ivar owner: the process whose timer it is, where it is one's.
+    :ivar func: the function to call; None once the timer has fired or been cancelled.
+    :ivar owner: the process that owns the timer, if any.
     """
 
     __slots__ = ("_at", "_cancelled", "_clock", "args", "func", "kwargs", "owner")
@@ -73,11 +73,12 @@ class Timer:
 
 @implementer(IReactorTime)
 class SimulatedClock:
-    """As Twisted's own for tests, which sorts all calls at each event, for thousands of events.
+    """A heap-based replacement for Twisted's test clock, which sorts all calls at every event.
 
-    Calls run in the order of their times, those of the same time in the order in which they came.
-    A call that is put off stays where it is until its old time comes; one that is brought forward
-    has a second entry; a cancelled one is dropped when its time comes, or they are half of all.
+    Calls run in time order, and calls with the same time in the order of their creation. A
+    postponed call keeps its heap entry until its old time; a call that is moved earlier gets a
+    second entry. Cancelled calls are dropped when they are due or when they make up half of the
+    heap.
     """
 
     def __init__(self) -> None:
@@ -102,27 +103,27 @@ class SimulatedClock:
         args: tuple[Any, ...],
         kwargs: Mapping[str, Any],
     ) -> Timer:
-        """As :meth:`callLater`, of one process."""
+        """Schedule a call that belongs to the process `owner`."""
         assert delay >= 0, delay
         timer = Timer(self, self._now + delay, func, args, kwargs, owner)
         self.push(timer)
         return timer
 
     def timers_of(self, owner: object) -> list[Timer]:
-        """Those of a process that are to come, in the order in which they were made."""
+        """Return the pending timers of a process in the order of their creation."""
         theirs = [
             (number, timer)
             for _, number, timer in self._entries
             if timer.owner is owner and timer.active()
         ]
-        return [*dict.fromkeys(timer for _, timer in sorted(theirs))]  # each number is there once
+        return [*dict.fromkeys(timer for _, timer in sorted(theirs))]  # the numbers are unique
 
     def getDelayedCalls(self) -> list[IDelayedCall]:
         return [*{timer: None for _, _, timer in self._entries if timer.active()}]
 
     @property
     def next_at(self) -> float:
-        """When the next call is due; infinity where there is none."""
+        """The time of the next call, or infinity if there is none."""
         entries = self._entries
         while entries:
             at, number, timer = entries[0]
@@ -135,25 +136,25 @@ class SimulatedClock:
         return math.inf
 
     def advance(self, amount: float) -> None:
-        """Let time pass, and run what becomes due, also what is begun meanwhile."""
+        """Advance the clock by `amount` and run all due calls, including newly scheduled ones."""
         self.advance_to(self._now + amount)
 
     def advance_to(self, at: float) -> None:
-        """As :meth:`advance`, to a time; never backwards."""
+        """Advance the clock to the time `at`, never backwards, and run all due calls."""
         self._now = max(self._now, at)
         while self.next_at <= self._now:
             timer = heappop(self._entries)[2]
             func, timer.func = timer.func, None
-            assert func is not None, "next_at has dropped the others"
+            assert func is not None, "next_at drops inactive timers"
             func(*timer.args, **timer.kwargs)
 
     def push(self, timer: Timer) -> None:
-        """It is due at its time, which is earlier than any at which it was due before."""
+        """Add a heap entry for a timer that is new or was moved to an earlier time."""
         self._number += 1
         heappush(self._entries, (timer._at, self._number, timer))
 
     def dropped(self) -> None:
-        """A timer was cancelled."""
+        """Count a cancelled timer, and compact the heap if there are many."""
         self._cancelled += 1
         if self._cancelled > _FEW and self._cancelled * 2 > len(self._entries):
             self._cancelled = 0

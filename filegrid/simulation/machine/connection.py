@@ -1,8 +1,8 @@
-"""One connection of the simulated network, as TCP would have it.
+"""A simulated TCP connection.
 
-No byte of it is lost or reordered. It may end at one side alone: a reset is sent once, and is lost
-where the way is cut; a host that loses power says nothing at all. The other side is half-open then:
-whoever sends on it is told so, once something passes again, and whoever only listens never is.
+Bytes are never lost or reordered, but a connection can become half-open: a reset is sent only once
+and is lost on a cut link, and a host that loses power sends none. The surviving end finds out when
+it sends data over a working link. An end that only receives never finds out.
 """
 
 from __future__ import annotations
@@ -21,20 +21,21 @@ from filegrid.net.transport.socket_tls import MAX_RESEND_SECONDS
 from filegrid.runtime import Bytes
 
 BUFFER_BYTES = 128 * 1024
-"""What a sender may have under way before its producer is paused, as a socket's buffers."""
+"""The size of the socket buffers: the bytes a sender may have in flight before it is paused."""
 
 SEGMENT_BYTES = 64 * 1024
-"""The most that arrives at once."""
+"""The maximum number of bytes that are delivered at once."""
 
 SEGMENT_SECONDS = 0.2
-"""What a slow way brings within this arrives at once: a real one brings each packet by itself."""
+"""On a slow link, the bytes of this interval are delivered at once instead of packet by packet."""
 
 BYTES_PER_SECOND = 1e9
-"""Of a way that nothing is wrong with."""
+"""The bandwidth of a healthy link."""
 
 RESEND_SECONDS = 0.2
-"""What nobody takes, or answers, is sent again after so long. On a way that is cut twice as long
-passes each time, as with TCP, up to what connections are told."""
+"""The retransmission timeout. On a cut link it doubles each time, as in TCP, up to the configured
+maximum.
+"""
 
 SOON_SECONDS = 0.05
 MIN_BYTES_PER_SECOND = 1e6
@@ -42,7 +43,7 @@ MIN_BYTES_PER_SECOND = 1e6
 
 @dataclass(slots=True, kw_only=True)
 class Weather:
-    """How bytes fare from one host to another; change it at any time."""
+    """The conditions of the link from one host to another. They may be changed at any time."""
 
     latency_seconds: float = 0.0002
     jitter_seconds: float = 0.0
@@ -50,17 +51,18 @@ class Weather:
     cut: bool = False
     splits: bool = False  # deliver in random small pieces
     window_bytes: int = 0
-    """Under way at once, as of a TCP that knows the way: what follows does not wait for what is
-    before it to arrive. 0: each segment does, which suits short ways."""
+    """The TCP window: the bytes that may be in flight at once. With 0, each segment waits for the
+    previous one to arrive, which suits low-latency links.
+    """
 
     @property
     def segment_bytes(self) -> int:
-        """The most that arrives at once."""
+        """The maximum number of bytes that this link delivers at once."""
         return max(1, min(SEGMENT_BYTES, int(self.bytes_per_second * SEGMENT_SECONDS)))
 
     @property
     def is_fair(self) -> bool:
-        """Whether a short message arrives soon."""
+        """Whether a short message crosses this link quickly."""
         return (
             not self.cut
             and self.latency_seconds < SOON_SECONDS
@@ -70,11 +72,11 @@ class Weather:
 
 @dataclass(slots=True)
 class Host:
-    """A machine of the network, and the process on it.
+    """A host of the simulated network, and the state of its process.
 
-    :ivar run: of its process.
-    :ivar dark: whether it is without power.
-    :ivar connections: their ends here, in order: every run is alike.
+    :ivar run: a counter that distinguishes successive processes on the host.
+    :ivar dark: whether the host is without power.
+    :ivar connections: the local connection endpoints, ordered so that runs are deterministic.
     """
 
     name: str
@@ -85,7 +87,7 @@ class Host:
 
 
 def _until_sent_again(lost_seconds: float) -> float:
-    """How long it takes yet until what was lost so long ago is sent once more."""
+    """Return the time until the next retransmission of data lost `lost_seconds` ago."""
     gap, again_at = RESEND_SECONDS, RESEND_SECONDS
     while again_at < lost_seconds:
         gap = min(2 * gap, MAX_RESEND_SECONDS)
@@ -94,9 +96,9 @@ def _until_sent_again(lost_seconds: float) -> float:
 
 
 class End:
-    """One end of a connection: a transport, and the bytes on their way from it.
+    """One end of a connection: a transport and its outgoing bytes in flight.
 
-    :param weather: on the way to the peer.
+    :param weather: the conditions of the link to the peer.
     """
 
     peer: End
@@ -118,10 +120,10 @@ class End:
         self._sending_bytes = 0
         self._carrying: IDelayedCall | None = None
         self._free_at = 0.0
-        self._written: deque[tuple[int, float]] = deque()  # up to which byte, and when
+        self._written: deque[tuple[int, float]] = deque()  # end offset and time of each write
         self._arrived_bytes = 0
         self.received_bytes = 0
-        self._lost_at: float | None = None  # when the first piece met a way that is cut
+        self._lost_at: float | None = None  # when a segment first hit a cut link
         self._producer: IPushProducer | None = None
         self._producer_paused = False
         self._reading = True
@@ -133,7 +135,7 @@ class End:
         self.host.connections[self] = None
         self._protocol.makeConnection(self)  # type: ignore[arg-type]
 
-    # The transport's face.
+    # The transport interface.
 
     @property
     def _buffer_bytes(self) -> int:
@@ -205,10 +207,10 @@ class End:
     def getHost(self) -> Address:
         return Address(self.host.name, 0)
 
-    # The way to the peer.
+    # Delivery to the peer.
 
     def carry(self) -> None:
-        """Set the next piece on its way, where there is one and the weather allows."""
+        """Send the next segment, if there is one and the link allows it."""
         if self._carrying is not None or self._gone:
             return
         if not self._sending and not self._closing:
@@ -237,7 +239,7 @@ class End:
         start = max(now, self._free_at)
         self._free_at = start + min(size, weather.segment_bytes) / weather.bytes_per_second
         delay = self._free_at - now
-        # Latency is felt by the first piece of a burst; those behind it are already under way.
+        # Only the first segment of a burst incurs latency; the rest are already in flight.
         if start == now:
             delay += weather.latency_seconds
             if weather.jitter_seconds:
@@ -245,7 +247,7 @@ class End:
         self._carrying = self._clock.callLater(delay, self._arrived)
 
     def _written_at(self) -> float:
-        """When the next byte to arrive was written."""
+        """Return the time at which the next byte to arrive was written."""
         while self._written and self._written[0][0] <= self._arrived_bytes:
             self._written.popleft()
         return self._written[0][1] if self._written else self._clock.seconds()
@@ -276,7 +278,7 @@ class End:
         self.carry()
 
     def _send_in_vain(self, seconds: float) -> None:
-        """The other end of this connection is gone: the host there says so, as soon as it can."""
+        """Send to a peer that has closed. Its host answers with a reset as soon as it can."""
         self._carrying = self._clock.callLater(seconds, self._refused)
 
     def _refused(self) -> None:
@@ -287,11 +289,11 @@ class End:
             self._send_in_vain(RESEND_SECONDS)
 
     def _is_answered(self) -> bool:
-        """Whether a packet gets to the other host, and an answer back."""
+        """Return whether a packet can make the round trip to the peer's host."""
         return not (self.peer.host.dark or self._weather.cut or self.peer._weather.cut)
 
     def _next_piece(self, weather: Weather) -> bytes:
-        """A segment: several small writes together, or a part of a large one."""
+        """Remove and return the next segment: several small writes, or part of a large one."""
         most = weather.segment_bytes
         if weather.splits:
             most = self._random.randint(1, 3000)
@@ -314,14 +316,14 @@ class End:
             self._protocol.dataReceived(piece)
 
     def _closed(self) -> None:
-        """All was delivered and this side wants to end: both ends are told."""
+        """Close the connection cleanly after all data was delivered, and notify both ends."""
         self.vanish(notify_self=True, clean=True)
 
     def vanish(self, *, notify_self: bool = False, clean: bool = False, told: bool = True) -> None:
-        """End the connection.
+        """Close the connection.
 
-        :param notify_self: whether this end is told.
-        :param told: whether the peer is, where the way to it is open.
+        :param notify_self: whether to notify this end.
+        :param told: whether to notify the peer if the link to it is up.
         """
         if self._gone:
             return
@@ -342,7 +344,7 @@ class End:
             self._protocol.connectionLost(reason)
 
     def _lose_here(self, reason: Failure, run: int) -> None:
-        if self.host.run == run:  # else the process is gone, and nobody is there to be told
+        if self.host.run == run:  # otherwise the process has exited
             self._protocol.connectionLost(reason)
 
     def _leave(self) -> None:

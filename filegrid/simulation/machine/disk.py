@@ -1,7 +1,7 @@
-"""A disk in memory that keeps only what was synced, and fails when it is told to.
+"""An in-memory disk that guarantees only synced data and supports fault injection.
 
-Names and contents are apart, as on real file systems: contents last once the file was synced,
-names once their folder was. A crash decides, from a seed, about everything else.
+As on real file systems, contents are durable once the file is synced, and directory entries once
+their folder is synced. In a crash, a seeded random generator decides the fate of everything else.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ from filegrid.simulation.machine.inode import (
 UNMOUNTED = "/unmounted"
 
 LITTLE_BYTES = 100_000
-"""With less free a disk is as good as full."""
+"""The free space below which a disk counts as full."""
 
 _OPENING = frozenset({"create", "open", "lock", "names", "sync_folder", "database"})
-"""Operations that take a descriptor."""
+"""The operations that need a file descriptor."""
 
 
 @dataclass(slots=True)
 class _Run:
-    """What ends with the process that uses the disk: its open files and locks."""
+    """The state that ends with the process that uses the disk: its open files and locks."""
 
     ended: bool = False
     operations_left: int | None = None
@@ -52,7 +52,7 @@ class _Run:
 class SimulatedFile:
     """An open file of a :class:`SimulatedDisk`.
 
-    :ivar is_lost: its file system is gone.
+    :ivar is_lost: whether its file system was unmounted.
     """
 
     def __init__(self, disk: SimulatedDisk, path: str, content: Content, writable: bool) -> None:
@@ -86,7 +86,7 @@ class SimulatedFile:
         return bytes(memoryview(self._content.data)[offset : offset + length])
 
     def pread_cached(self, length: int, offset: int) -> Bytes | None:
-        """All that can be read is in memory."""
+        """Read from the page cache, which holds all readable data in a simulation."""
         if self._closed or not self._content.readable:
             return None
         data = bytes(memoryview(self._content.data)[offset : offset + length])
@@ -109,13 +109,13 @@ class SimulatedFile:
             self._content.reserved_bytes = length
 
     def start_writeback(self, offset: int, length: int) -> None:
-        """Nothing: what was only started may be lost as well."""
+        """Do nothing, because starting writeback guarantees no durability."""
 
     def uncache(self) -> None:
         self._content.uncache()
 
     def read_no_further(self) -> None:
-        """Nothing: it never does."""
+        """Do nothing, because the simulated disk has no readahead."""
 
     def datasync(self) -> None:
         try:
@@ -148,13 +148,13 @@ class _SimulatedLock:
 
 
 class SimulatedDisk:
-    """One machine's file system, for one thread; every choice comes from `rng`.
+    """The file system of one machine. It is not thread-safe, and `rng` makes all random choices.
 
-    :param capacity_bytes: what all files and databases together may hold.
-    :ivar quota_bytes: what its user may take of that; nothing but a write tells.
-    :ivar has_inodes: whether it takes more files.
-    :ivar read_only: whether it takes nothing.
-    :ivar starved: no file can be opened, as the machine has no descriptor left.
+    :param capacity_bytes: the total space for all files and databases.
+    :ivar quota_bytes: the user's disk quota, which only a failing write reveals.
+    :ivar has_inodes: whether more files can be created.
+    :ivar read_only: whether all changes are rejected.
+    :ivar starved: whether the machine has run out of file descriptors.
     """
 
     def __init__(self, rng: random.Random, capacity_bytes: int = 1 << 40) -> None:
@@ -168,10 +168,10 @@ class SimulatedDisk:
         self._run = _Run()
         self._unsynced: list[tuple[Naming, ...]] = []
         self._failures: defaultdict[str, deque[int]] = defaultdict(deque)
-        self._used: int | None = None  # by files; databases say it themselves
+        self._used: int | None = None  # files only; databases report their own size
         self._databases: list[Database] = []
 
-    # What every disk does
+    # File system operations
 
     def create(self, path: str) -> SimulatedFile:
         self._enter(self._run, "create", path, changes=True)
@@ -219,8 +219,8 @@ class SimulatedDisk:
 
     def sync_folder(self, path: str) -> None:
         self._enter(self._run, "sync_folder", path)
-        # A rename is in two folders at once and is never half done, so that what came before it
-        # in the other folder becomes durable with it.
+        # A rename is atomic across two folders, so it also makes the earlier changes in the other
+        # folder durable.
         folders = [self._folder(path)]
         unsynced, durable = [], []
         for change in reversed(self._unsynced):
@@ -278,7 +278,9 @@ class SimulatedDisk:
         return _SimulatedLock(self._run, path)
 
     def database(self, path: str) -> sqlite3.Connection:
-        """In memory; it outlives its connections. Its name is durable from the start."""
+        """Open a simulated database. It outlives its connections, and its name is durable at
+        once.
+        """
         self._enter(self._run, "database", path)
         folder, name = self._parent(path)
         node = folder.nodes.get(name)
@@ -305,10 +307,10 @@ class SimulatedDisk:
         with closing(self.create(path)) as file:
             file.pwrite([image_of(database, without)], 0)
 
-    # What befalls disks
+    # Fault injection
 
     def kill(self) -> None:
-        """End the process that uses the disk: all that it wrote is there for the next one."""
+        """Kill the process that uses the disk. All written data survives for the next process."""
         self._run.ended = True
         self._run = _Run()
         for node in self._root.walk():
@@ -316,11 +318,10 @@ class SimulatedDisk:
                 node.end()
 
     def crash(self) -> None:
-        """Lose the power and start again: files and locks of before are gone.
+        """Simulate a power loss and a reboot, which closes all files and releases all locks.
 
-        Of each file and folder what was not synced is lost, kept, or kept in part: of a file a
-        prefix in whole sectors, of a folder the first of its changes, of a database the first
-        of its commits.
+        Unsynced changes are lost, kept or partly kept. What survives is a prefix: whole sectors of
+        a file's writes, the first changes to a folder, or the first commits of a database.
         """
         self.kill()
         stopped: list[Folder] = []
@@ -337,30 +338,31 @@ class SimulatedDisk:
         self._used = None
 
     def cut_power_after(self, operations: int) -> None:
-        """After so many more operations all fail, until :meth:`crash`."""
+        """Make all operations after the next `operations` fail, until :meth:`crash` is called."""
         self._run.operations_left = operations
 
     def fail_next(self, operation: str, code: int, *, times: int = 1) -> None:
-        """Let the next calls of a method of the disk or of its files raise OSError(`code`).
+        """Make the next `times` calls of a disk or file method raise ``OSError(code)``.
 
-        What was written since the last datasync is lost where one fails. It is shown all the same,
-        and by every later run, until it is dropped from the cache or the power fails.
+        A failed datasync loses the data written since the previous one. That data stays readable,
+        even for later processes, until it is evicted from the cache or the power fails.
 
-        :param operation: the method's name, such as ``"pwrite"`` or ``"sync_folder"``; or
-            ``"select"``, of any database.
+        :param operation: the method's name, such as ``"pwrite"`` or ``"sync_folder"``, or
+            ``"select"`` for a query of any database.
         """
         self._failures[operation].extend([code] * times)
 
     @property
     def fails(self) -> bool:
-        """Whether some of these failures are yet to come, no file can be opened, or hardly anything
-        has room."""
+        """Whether failures are pending, or the disk is read-only, nearly full or out of
+        descriptors.
+        """
         if self.starved or self.read_only or any(self._failures.values()):
             return True
         return self.capacity_bytes - self._used_bytes() < LITTLE_BYTES
 
     def heal(self) -> None:
-        """Take back the failures that :meth:`fail_next` ordered and that have not come yet."""
+        """Cancel pending :meth:`fail_next` failures, and clear `starved` and `read_only`."""
         self.starved = self.read_only = False
         self._failures.clear()
 
@@ -370,21 +372,23 @@ class SimulatedDisk:
         return list(self._run.open_files.values())
 
     def fail_reads(self, path: str) -> None:
-        """Reading this file raises EIO from now on, as from a worn-out sector."""
+        """Make all further reads of a file raise EIO, as a bad sector would."""
         self._content(path).readable = False
 
     def flip_bits(self, path: str, offset: int, mask: int = 1) -> None:
-        """Change the byte at `offset` unnoticed."""
+        """Silently corrupt the byte at `offset`."""
         self._content(path).flip(offset, mask)
 
     def wipe(self) -> None:
-        """Lose everything, as when the disk is replaced by an empty one."""
+        """Erase everything, as if the disk were replaced by an empty one."""
         self.crash()
         self._root = Folder()
 
     def unmount(self, path: str) -> None:
-        """The file system at `path` is gone until :meth:`mount`; what is left is the empty folder
-        under its mount point. Meanwhile it is at ``UNMOUNTED + path``."""
+        """Unmount the file system at `path`, which leaves an empty mount point.
+
+        Until :meth:`mount` is called, its contents are at ``UNMOUNTED + path``.
+        """
         for file, file_path in list(self._run.open_files.items()):
             if file_path.startswith(f"{path}/"):
                 file.is_lost = True
@@ -395,35 +399,37 @@ class SimulatedDisk:
         parent.add(name, Folder())
 
     def mount(self, path: str) -> None:
-        """Have back what :meth:`unmount` took."""
+        """Mount the file system that :meth:`unmount` removed."""
         parent, name = self._parent(path)
         parent.add(name, self._folder(UNMOUNTED).take(name))
 
     @property
     def unmounted(self) -> list[str]:
-        """Paths of what was taken and is not back."""
+        """The paths of the file systems that are currently unmounted."""
         away = self._root.nodes.get(UNMOUNTED[1:])
         return sorted(f"/{name}" for name in away.nodes) if isinstance(away, Folder) else []
 
     def image(self) -> Folder:
-        """All that is durable now, for :meth:`put_back`."""
+        """Return a snapshot of all durable data, for :meth:`put_back`."""
         return self._root.copy()
 
     def put_back(self, image: Folder) -> None:
-        """Be as then, as when a machine goes back to a snapshot of itself."""
+        """Roll the disk back to a snapshot."""
         self.crash()
         self._root = image.copy()
 
     @contextmanager
     def looked_at(self) -> Iterator[None]:
-        """While somebody reads who is not on this machine: what fails next fails for its node."""
+        """Suspend pending failures while a checker reads the disk, so that only the node meets
+        them.
+        """
         failures, self._failures = self._failures, defaultdict(deque)
         try:
             yield
         finally:
             self._failures = failures
 
-    # Inside
+    # Internals
 
     def _enter(self, run: _Run, operation: str, path: str, *, changes: bool = False) -> None:
         if run.off:

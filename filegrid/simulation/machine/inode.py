@@ -1,4 +1,4 @@
-"""What a simulated disk holds: files, folders and databases, and what a crash does to each."""
+"""The files, folders and databases of a simulated disk, and the effect of a crash on each."""
 
 from __future__ import annotations
 
@@ -20,13 +20,14 @@ from filegrid.simulation.machine.temp_folder import room
 from filegrid.storage.disk import copy_without
 
 SECTOR_BYTES = 512
-"""What a disk writes whole or not at all; and the least that a system writes of what it has in
-memory, in file systems with blocks of this length."""
+"""The unit that a disk writes atomically. It is also the simulated file system's block size, the
+smallest unit of writeback.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Change:
-    """A write or truncation since the last sync, and how to undo it."""
+    """An unsynced write or truncation, with the data needed to undo it."""
 
     offset: int
     old: bytes
@@ -36,7 +37,11 @@ class _Change:
 
 
 class Content:
-    """Bytes of a file as they are shown, with the changes since they were last synced.
+    """The contents of a file as readers see them, and the changes since the last sync.
+
+    As on Linux, data stays readable after a failed sync although it is not on disk. It is marked
+    clean, so a later sync succeeds without writing it (Rebello et al., "Can Applications Recover
+    from fsync Failures?", USENIX ATC 2020).
 
     A failed sync leaves shown what the disk has not, as on Linux: it counts as written from then
     on, so that a later sync succeeds and writes nothing of it (Rebello et al., "Can Applications
@@ -48,7 +53,7 @@ class Content:
         self.reserved_bytes = 0
         self.readable = True
         self._unsynced: list[_Change] = []
-        self._stored: bytearray | None = None  # what the disk has, where a sync failed
+        self._stored: bytearray | None = None  # the on-disk bytes after a failed sync
 
     @property
     def used_bytes(self) -> int:
@@ -61,7 +66,7 @@ class Content:
         self._change(length, b"", length)
 
     def synced(self) -> None:
-        """What was written since the last sync survives every crash."""
+        """Make all changes since the last sync durable."""
         if self._stored is not None:
             for change in self._unsynced:
                 _put(self._stored, change.new_length, 0, b"")
@@ -70,12 +75,14 @@ class Content:
         self._unsynced.clear()
 
     def lose(self) -> None:
-        """As a sync that failed: what was written since the last one is shown, and not on disk."""
+        """Simulate a failed sync: the changes since the last sync stay readable but are not on
+        disk.
+        """
         self._stored = self._durable()
         self._unsynced.clear()
 
     def uncache(self) -> None:
-        """Show what the disk has, but for what is yet to be written."""
+        """Evict the cache, so that readers see the on-disk bytes plus any unsynced changes."""
         if self._stored is not None:
             shown = bytes(self.data)
             self.data[:] = self._stored[: len(shown)].ljust(len(shown), b"\0")
@@ -83,19 +90,19 @@ class Content:
                 self.data[start:end] = shown[start:end]
 
     def flip(self, offset: int, mask: int) -> None:
-        """Change a byte on the disk, and as it is shown."""
+        """Corrupt a byte both on disk and in the cache."""
         self.data[offset] ^= mask
         if self._stored is not None and offset < len(self._stored):
             self._stored[offset] = self.data[offset]
 
     def copy(self) -> Content:
-        """As it would be if a crash took all that was not synced."""
+        """Return a copy that holds only the durable contents."""
         copy = Content()
         copy.data, copy.readable = self._durable(), self.readable
         return copy
 
     def crash(self, rng: random.Random) -> None:
-        """Lose, keep or tear what was not synced; what remains is synced."""
+        """Lose, keep or tear the unsynced changes. The result is durable."""
         fate = rng.choice(("lost", "kept", "torn"))
         if self._unsynced or self._stored is not None:
             changes, self.data = self._unsynced, self._durable()
@@ -106,7 +113,7 @@ class Content:
             self._unsynced, self._stored = [], None
 
     def _durable(self) -> bytearray:
-        """What the disk has of it."""
+        """Return the bytes that are on disk."""
         if self._stored is not None:
             return bytearray(self._stored)
         durable = bytearray(self.data)
@@ -130,7 +137,7 @@ class Content:
 
     def _change(self, offset: int, new: bytes, new_length: int) -> None:
         old_length = len(self.data)
-        end = offset + len(new) if new else old_length  # a truncation takes all behind it
+        end = offset + len(new) if new else old_length  # a truncation removes the whole tail
         self._unsynced.append(
             _Change(
                 offset=offset,
@@ -152,13 +159,13 @@ def _put(content: bytearray, length: int, offset: int, data: bytes) -> None:
 
 
 def _sectors(change: _Change) -> tuple[int, int]:
-    """From where to where the file is written for a change."""
+    """Return the sector-aligned byte range that a change dirties."""
     end = change.offset + len(change.new)
     return change.offset // SECTOR_BYTES * SECTOR_BYTES, -(-end // SECTOR_BYTES) * SECTOR_BYTES
 
 
 PAGE_BYTES = 4096
-"""Of a database."""
+"""The page size of an SQLite database."""
 
 _numbers = itertools.count()
 
@@ -172,23 +179,23 @@ def _remove(file: int, paths: Sequence[str]) -> None:
 
 @cache
 def _nothing() -> sqlite3.Connection:
-    """What is in every new database."""
+    """Return the image of an empty database."""
     return sqlite3.connect(":memory:", check_same_thread=False)
 
 
 COMMITS_PER_COPY = 50
-"""Of one commit in so many a copy is kept, for a crash that loses those that came after it."""
+"""One commit in this many is snapshotted on average, as a state that a crash can return to."""
 
 
 class _Connection(sqlite3.Connection):
-    """Tells its database of commits, and of what makes them durable."""
+    """An SQLite connection that reports commits and syncs to its simulated database."""
 
     database: Database
     sync: Callable[[], None]
     read: Callable[[], None]
     take: Callable[[int], None]
     syncs_commits = False
-    changes = False  # whether the transaction may
+    changes = False  # whether this is a write transaction
 
     def execute(self, sql: str, *parameters: Any) -> sqlite3.Cursor:
         if sql.startswith("BEGIN"):
@@ -196,14 +203,14 @@ class _Connection(sqlite3.Connection):
         elif sql.startswith("SELECT"):
             self._on_disk(self.read)
         elif sql == "COMMIT" and self.changes:
-            self._on_disk(self.take, PAGE_BYTES)  # of SQLite's own log; at least
+            self._on_disk(self.take, PAGE_BYTES)  # at least one page of the WAL
         elif sql.startswith("PRAGMA wal_checkpoint"):
             self._on_disk(self.sync)
             (pages,) = super().execute("PRAGMA page_count").fetchone()
             self._on_disk(self.take, pages * PAGE_BYTES - self.database.used_bytes)
         if sql.startswith("PRAGMA synchronous"):
             self.syncs_commits = sql.endswith("FULL")
-            sql = "PRAGMA synchronous = OFF"  # no real disk is to be waited for
+            sql = "PRAGMA synchronous = OFF"  # never wait for the real disk
         cursor = super().execute(sql, *parameters)
         if sql == "COMMIT":
             self.database.committed(synced=self.syncs_commits)
@@ -215,27 +222,27 @@ class _Connection(sqlite3.Connection):
         try:
             work(*arguments)
         except OSError as error:
-            if self.in_transaction:  # all of it goes, and SQLite does not say so
+            if self.in_transaction:  # SQLite silently rolls back the whole transaction
                 super().execute("ROLLBACK")
-            # Only where it writes SQLite looks what the system says, and knows no quota.
+            # SQLite inspects errno only for writes, and does not recognize EDQUOT.
             is_full = work == self.take and error.errno == errno.ENOSPC
             what = "database or disk is full" if is_full else "disk I/O error"
             raise sqlite3.OperationalError(what) from error
 
 
 def forked(rng: random.Random) -> random.Random:
-    """More chance, of which nothing else notices."""
+    """Return a new random generator derived from `rng`, without advancing `rng`."""
     fork = random.Random()
     fork.setstate(rng.getstate())
     return random.Random(fork.getrandbits(64))
 
 
 class Database:
-    """An SQLite database that lasts as long as this object, whoever closes it.
+    """An SQLite database that exists as long as this object, even if its connections close.
 
-    It is a real one in WAL mode, so that connections see of each other what they would on a disk.
-    As with ``synchronous = NORMAL`` it keeps of each transaction all or nothing at a crash, and is
-    then as it was at some commit since the last that was synced.
+    It is a real database in WAL mode, so connections are isolated as they would be on disk. As with
+    ``synchronous = NORMAL``, transactions are atomic, and a crash returns to some commit at or
+    after the last synced one.
     """
 
     def __init__(self, rng: random.Random) -> None:
@@ -243,15 +250,15 @@ class Database:
         self._path = path = f"{room()}/{next(_numbers)}"
         self._keeper = self._connect()
         self._keeper.execute("PRAGMA journal_mode = WAL")
-        self._file = os.open(path, os.O_RDONLY)  # a test may go on as a user who may not look there
+        self._file = os.open(path, os.O_RDONLY)  # a test may drop its privileges later
         weakref.finalize(self, _remove, self._file, (path, f"{path}-wal", f"{path}-shm"))
-        self._keeper.execute("PRAGMA user_version")  # has its log open: whoever is last removes it
+        self._keeper.execute("PRAGMA user_version")  # opens the WAL, which the last close removes
         self._open: list[sqlite3.Connection] = []
         self._synced = self._later = _nothing()
 
     @classmethod
     def of_image(cls, content: bytes, rng: random.Random) -> Database:
-        """What a file holds that a database was copied to."""
+        """Create a database from the bytes of a database file."""
         made = cls(rng)
         with TemporaryDirectory(dir=room()) as folder:
             path = Path(folder) / "image"
@@ -265,8 +272,10 @@ class Database:
     def connect(
         self, sync: Callable[[], None], read: Callable[[], None], take: Callable[[int], None]
     ) -> sqlite3.Connection:
-        """:param sync, read, take: raise OSError where the disk does not, or has not so many bytes
-        for it."""
+        """Open a connection whose disk accesses go through the given hooks.
+
+        `sync` and `read` raise OSError if the disk fails, and `take` if it lacks the space.
+        """
         connection = self._connect()
         connection.sync, connection.read, connection.take = sync, read, take
         self._open.append(connection)
@@ -274,11 +283,11 @@ class Database:
 
     @property
     def used_bytes(self) -> int:
-        """Without SQLite's own log, which it writes again and again in the same place."""
+        """The size of the database without its WAL, which SQLite overwrites in place."""
         return os.fstat(self._file).st_size
 
     def end(self) -> None:
-        """End the process that has it open: commits are kept, open transactions rolled back."""
+        """Close all connections. Commits are kept and open transactions are rolled back."""
         for connection in self._open:
             connection.close()
         self._open = []
@@ -290,7 +299,7 @@ class Database:
         return copy
 
     def crash(self) -> None:
-        """Go back to what it was once, or stay; what it is then is synced."""
+        """Keep the current state or return to an earlier commit. The result is durable."""
         self.end()
         image = self._random.choice((self._synced, self._later, self._keeper))
         if image is not self._keeper:
@@ -318,7 +327,7 @@ class Database:
 
 
 def image_of(database: sqlite3.Connection, without: Sequence[str] = ()) -> bytes:
-    """A database as the bytes of a file: SQLite makes them in a real one, for a moment."""
+    """Return a database as the bytes of a file, by way of a real temporary file."""
     with TemporaryDirectory(dir=room()) as folder:
         path = Path(folder) / "image"
         with closing(sqlite3.connect(path, isolation_level=None)) as target:
@@ -327,23 +336,23 @@ def image_of(database: sqlite3.Connection, without: Sequence[str] = ()) -> bytes
 
 
 class Folder:
-    """Names as they are, and as they are after a crash."""
+    """A folder's current entries and the entries that would survive a crash."""
 
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
         self.durable: dict[str, Node] = {}
 
     def add(self, name: str, node: Node) -> None:
-        """Durably from the start."""
+        """Add an entry durably."""
         self.nodes[name] = self.durable[name] = node
 
     def take(self, name: str) -> Node:
-        """Durably out of it."""
+        """Remove an entry durably and return it."""
         self.durable.pop(name, None)
         return self.nodes.pop(name)
 
     def walk(self) -> Iterator[Content | Database]:
-        """Every file and database in it and below."""
+        """Yield every file and database in this folder and its subfolders."""
         for node in self.nodes.values():
             if isinstance(node, Folder):
                 yield from node.walk()
@@ -351,19 +360,19 @@ class Folder:
                 yield node
 
     def copy(self) -> Folder:
-        """With what is durable now, down to the last file."""
+        """Return a recursive copy of the durable state."""
         copy = Folder()
         for name, node in sorted(self.durable.items()):
             copy.add(name, node.copy())
         return copy
 
     def crash(self, rng: random.Random) -> None:
-        """Go back to the durable names, and let the crash reach what they name."""
+        """Revert to the durable entries, and apply the crash to each of them."""
         self.nodes = dict(self.durable)
         for name in sorted(self.nodes):
             node = self.nodes[name]
             if isinstance(node, Database):
-                node.crash()  # by chances of its own
+                node.crash()  # uses its own random generator
             else:
                 node.crash(rng)
 
@@ -373,7 +382,7 @@ Node: TypeAlias = Folder | Content | Database
 
 @dataclass(frozen=True, slots=True)
 class Naming:
-    """`name` in `folder` comes to mean `node`, or nothing."""
+    """A change to a directory entry: `name` in `folder` is set to `node`, or removed if None."""
 
     folder: Folder
     name: str

@@ -1,8 +1,8 @@
-"""A network in memory, on a simulated clock, that keeps TCP's promises and breaks everything else.
+"""An in-memory network on a simulated clock, which guarantees only what TCP guarantees.
 
-Inside a connection no byte is lost or reordered. Between two hosts bytes take time, come in any
-split, and stall while the way is cut (in one direction or both). Identities are handed over as
-certificates would; there is no TLS.
+Within a connection, bytes are never lost or reordered. Between hosts they are delayed, split
+arbitrarily, and stalled while a link is cut in one or both directions. There is no TLS: identities
+are passed directly in place of certificates.
 """
 
 from __future__ import annotations
@@ -22,12 +22,13 @@ from filegrid.runtime import Listener
 from filegrid.simulation.machine.connection import RESEND_SECONDS, End, Host, Weather
 
 FIRST_RESEND_SECONDS = 1.0
-"""As :data:`.connection.RESEND_SECONDS` for the very first packet, of whose way nothing is known
-yet."""
+"""The retransmission timeout for the first packet of a connection, before the round-trip time is
+known.
+"""
 
 
 class SimulatedNetwork:
-    """All hosts and what lies between them."""
+    """The simulated hosts and the links between them."""
 
     def __init__(self, clock: IReactorTime, random: Random) -> None:
         self.clock = clock
@@ -38,7 +39,7 @@ class SimulatedNetwork:
         self._next_port = 20000
 
     def host(self, name: str, identity: Identity) -> HostNetwork:
-        """What the node of this identity on this host, which has power, sees of the network."""
+        """Power on a host, and return the network interface for its node."""
         host = self._hosts.setdefault(name, Host(name))
         host.dark = False
         return HostNetwork(self, host, identity)
@@ -50,15 +51,15 @@ class SimulatedNetwork:
         return found
 
     def hear_each_other(self, names: Sequence[str]) -> bool:
-        """Whether short messages arrive soon between any two of these."""
+        """Return whether short messages pass quickly between every pair of these hosts."""
         return all(self.weather(*way).is_fair for way in itertools.permutations(names, 2))
 
     def cut(self, source: str, target: str, *, both_ways: bool = True) -> None:
-        """Nothing passes from now on; connections stay up and wait."""
+        """Cut a link. Its connections stay open but stall."""
         self._set_cut(source, target, both_ways, cut=True)
 
     def mend(self, source: str, target: str, *, both_ways: bool = True) -> None:
-        """What waited goes on."""
+        """Restore a link, and deliver the data that was stalled."""
         self._set_cut(source, target, both_ways, cut=False)
 
     def _set_cut(self, source: str, target: str, both_ways: bool, *, cut: bool) -> None:
@@ -82,10 +83,10 @@ class SimulatedNetwork:
                 self.mend(host, other)
 
     def crash(self, host: str, *, power: bool = True) -> None:
-        """The host's process is gone: its ports are closed, its peers see a reset.
+        """End a host's process. Its ports are closed and its peers receive a reset.
 
-        :param power: without it the whole host is gone: nobody is told, and nobody answers until
-            a process is started there.
+        :param power: if false, the host also loses power. It then sends no resets and does not
+            respond until a process starts on it again.
         """
         gone = self._hosts[host]
         gone.run += 1
@@ -97,9 +98,9 @@ class SimulatedNetwork:
             side.vanish(told=power)
 
     def reset(self, host: str, *, told: bool = True) -> None:
-        """All connections of a host break; its process lives on.
+        """Break all connections of a host, and leave its process running.
 
-        :param told: whether the other ends hear of it.
+        :param told: whether the peers are notified.
         """
         for side in list(self._hosts[host].connections):
             side.vanish(notify_self=True, told=told)
@@ -110,15 +111,15 @@ class SimulatedNetwork:
 
     @property
     def connections(self) -> int:
-        """How many there are between all hosts."""
+        """The number of open connections between all hosts."""
         return sum(len(host.connections) for host in self._hosts.values()) // 2
 
     def connected_hosts(self) -> list[str]:
-        """Those that have a connection."""
+        """Return the names of the hosts that have an open connection."""
         return [host.name for host in self._hosts.values() if host.connections]
 
     def pause(self, host: str) -> None:
-        """The host's process is stopped: what it sent goes on its way, what comes waits."""
+        """Pause a host's process. Data that it has sent is delivered, and incoming data waits."""
         self._hosts[host].paused = True
 
     def resume(self, host: str) -> None:
@@ -128,7 +129,7 @@ class SimulatedNetwork:
             side.peer.carry()
 
     def answers(self, source: str, target: str) -> bool:
-        """Whether a packet from one host gets there, and an answer back."""
+        """Return whether a packet can make the round trip between two hosts."""
         is_dark = target in self._hosts and self._hosts[target].dark
         ways = self.weather(source, target), self.weather(target, source)
         return not is_dark and not any(way.cut for way in ways)
@@ -147,7 +148,7 @@ class _Listening:
 
 
 class HostNetwork:
-    """:class:`filegrid.runtime.Network` for one node."""
+    """The implementation of :class:`filegrid.runtime.Network` for one simulated node."""
 
     def __init__(self, network: SimulatedNetwork, host: Host, identity: Identity) -> None:
         self._network = network
@@ -164,7 +165,7 @@ class HostNetwork:
         here = Address(self._host.name, port)
         if here in self._network._listening:
             taken: Deferred[Listener] = Deferred()
-            taken.errback(Unavailable(f"port {port} is taken", self._host.name))
+            taken.errback(Unavailable(f"port {port} is already in use", self._host.name))
             return taken
         listening = _Listening(self._network, self._identity, here, build)
         self._network._listening[here] = listening
@@ -183,7 +184,7 @@ class HostNetwork:
 
 
 class _Attempt:
-    """A connection being made: a round trip through the weather, then both ends are built."""
+    """A connection attempt, which takes one round trip and then builds both endpoints."""
 
     def __init__(
         self,
@@ -213,7 +214,7 @@ class _Attempt:
         self._calls.append(self._network.clock.callLater(seconds, self._if_alive, work))
 
     def _if_alive(self, work: Callable[[], None]) -> None:
-        """Nobody is left to be connected where the process has ended meanwhile."""
+        """Call `work` unless the connecting process has exited."""
         if self._run == self._host.run:
             work()
 
@@ -229,7 +230,7 @@ class _Attempt:
             self._later(out.latency_seconds + back.latency_seconds, self._arrive)
 
     def _paused(self) -> bool:
-        """Whether either end has a process that does nothing now."""
+        """Return whether the process at either end is paused."""
         target = self._network._hosts.get(self._address.host)
         return self._host.paused or (target is not None and target.paused)
 
@@ -242,7 +243,7 @@ class _Attempt:
             self._fail(Unavailable("the connection was refused", str(self._address)))
             return
         if listening.identity.grid_id != self._identity.grid_id:
-            self._fail(NotPermitted("the certificate is of another grid", str(self._address)))
+            self._fail(NotPermitted("the certificate belongs to another grid", str(self._address)))
             return
         try:
             ours = self._build(listening.identity)
@@ -267,7 +268,7 @@ class _Attempt:
         if self._host.paused:
             self._later(RESEND_SECONDS, self._time_out)
             return
-        self._fail(Unavailable("nobody answers", str(self._address)))
+        self._fail(Unavailable("the connection attempt timed out", str(self._address)))
 
     def _fail(self, error: GridError) -> None:
         self._give_up()

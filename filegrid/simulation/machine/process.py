@@ -1,8 +1,8 @@
-"""A simulated process: a clock and threads that stop with it.
+"""The clock and threads of a simulated process, which stop when the process is killed.
 
-A coroutine that the garbage collector finds runs its `finally` blocks, and what waited for those
-goes on: the dead would walk. So what killed processes waited for is kept until their grid ends;
-then nobody is told of anything any more, and all of it may go.
+A coroutine that is garbage collected runs its `finally` blocks and wakes its waiters, which would
+let a killed process run code. The pending calls of killed processes are therefore kept alive until
+their grid ends. All its Deferreds are then paused, so they can be collected safely.
 """
 
 from __future__ import annotations
@@ -24,26 +24,26 @@ from filegrid.simulation.machine.clock import SimulatedClock, Timer
 T = TypeVar("T")
 
 WORK_SECONDS = 0.0001
-"""What a piece of blocking work takes; the disk's own slowness comes on top."""
+"""The duration of a blocking call, not counting any injected disk latency."""
 
 _FAR_SECONDS = 1e9
 
 _ROUNDING_SECONDS = 1e-7
 
 _buried: dict[SimulatedClock, list[object]] = defaultdict(list)
-"""What killed processes were waiting for, by the clock of their grid."""
+"""The pending calls of killed processes, keyed by the clock of their grid."""
 
 
 def deferreds() -> list[Deferred[Any]]:
-    """All that there are in this process."""
-    # issubclass would ask the metaclass, of each object in turn.
+    """Return all Deferreds in this Python process."""
+    # issubclass would call the metaclass for every object.
     return [one for one in gc.get_objects() if Deferred in type(one).__mro__]
 
 
 def end_all(clock: SimulatedClock, *, but: list[Deferred[Any]]) -> None:
-    """Nothing of a grid goes on any more, neither what waits nor what is cleaned up after it.
+    """Pause all Deferreds of a grid, so that neither callbacks nor cleanup code run again.
 
-    :param but: the Deferreds that were there before the grid was.
+    :param but: the Deferreds that existed before the grid was created.
     """
     others = {id(one) for one in but}
     for one in deferreds():
@@ -54,9 +54,9 @@ def end_all(clock: SimulatedClock, *, but: list[Deferred[Any]]) -> None:
 
 @implementer(IReactorTime)
 class ProcessClock:
-    """The grid's clock as one process sees it; when the process ends, its timers are gone.
+    """One process's view of the grid's clock. Its timers are dropped when the process ends.
 
-    :param rate: how fast it runs; the grid's own with 1.
+    :param rate: the speed of this clock relative to the grid's.
     """
 
     def __init__(self, clock: SimulatedClock, rate: float = 1.0) -> None:
@@ -73,7 +73,7 @@ class ProcessClock:
         self, delay: float, callable: Callable[..., object], *args: object, **kwargs: object
     ) -> IDelayedCall:
         if self._rate != 1.0 and delay:
-            # Rounded down it would come a moment before its time, and again without end.
+            # If rounded down, the timer would fire slightly early and be rescheduled forever.
             delay = delay / self._rate + _ROUNDING_SECONDS
         timer = self._clock.call_for(self, delay, callable, args, kwargs)
         if self._ended:
@@ -84,7 +84,7 @@ class ProcessClock:
         return [*self._clock.timers_of(self)]
 
     def pause(self) -> None:
-        """As SIGSTOP: no timer runs, and time goes on."""
+        """Hold all timers while time continues, as SIGSTOP does."""
         if self.paused:
             return
         self.paused = True
@@ -96,7 +96,7 @@ class ProcessClock:
             timer.delay(_FAR_SECONDS)
 
     def resume(self) -> None:
-        """As SIGCONT: what came due meanwhile runs at once, in the order of its times."""
+        """Run the overdue timers at once and in order, as after SIGCONT."""
         now, held = self._clock.seconds(), self._held
         self.paused, self._held = False, []
         for place, (due_at, timer) in enumerate(held):
@@ -104,7 +104,7 @@ class ProcessClock:
                 timer.reset(max(due_at - now, place * 1e-9))
 
     def end(self) -> None:
-        """As when the process is killed: nothing of it runs any more."""
+        """Drop all current and future timers, as when the process is killed."""
         self._ended = True
         for timer in self._clock.timers_of(self):
             self._bury(timer)
@@ -115,7 +115,7 @@ class ProcessClock:
 
 
 class SimulatedThreads:
-    """Blocking work, done a little later on the simulated clock; lanes keep their order."""
+    """A simulated thread pool that runs blocking calls after a delay. Each lane runs in order."""
 
     def __init__(
         self, clock: IReactorTime, work_seconds: Callable[[], float] = lambda: WORK_SECONDS
@@ -141,11 +141,11 @@ class SimulatedThreads:
         return self._hanging is not None
 
     def hang(self) -> None:
-        """As a disk that does not answer: work that is begun does not end, nor fail."""
+        """Make blocking calls hang without failing, as on an unresponsive disk."""
         self._hanging = self._hanging or []
 
     def go_on(self) -> None:
-        """What hung ends now."""
+        """Complete all calls that were hanging."""
         hanging, self._hanging = self._hanging or [], None
         for one in hanging:
             self._do(*one)
@@ -160,12 +160,12 @@ class SimulatedThreads:
             outcome: T | Failure = Failure()
         else:
             outcome = result
-        if not done.called:  # cancelled: as with a real thread, the work was done all the same
+        if not done.called:  # as with a real thread, a cancelled call still runs
             done.callback(outcome)
 
 
 class _Lane:
-    """One piece of work at a time."""
+    """A queue that runs one blocking call at a time."""
 
     def __init__(self, threads: SimulatedThreads) -> None:
         self._threads = threads

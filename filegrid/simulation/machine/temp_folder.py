@@ -1,4 +1,4 @@
-"""Where the files of simulated databases are: nothing of them stays, however a run ends."""
+"""The temporary folder for simulated databases, which is cleaned up however a run ends."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from tempfile import gettempdir, mkdtemp
 _PREFIX = "filegrid-simulated-"
 
 MEMORY = "/dev/shm"
-"""A file system in memory. There a grid starts in two thirds of the time."""
+"""A memory file system. Using it cuts the startup time of a simulated grid by a third."""
 
 ENOUGH_BYTES = 1 << 30
 
 
 @cache
 def room() -> str:
-    """The folder of this process, which goes with it; those of killed ones go now."""
+    """Return this process's folder, which is removed at exit. Remove those of killed processes."""
     where = _where()
     for left in Path(where).glob(f"{_PREFIX}*"):
         if (lock := _lock(left)) is not None:
             shutil.rmtree(left, ignore_errors=True)
             os.close(lock)
     new = Path(mkdtemp(prefix="new-", dir=where))
-    _lock(new)  # until this process ends; and before another one can see it
+    _lock(new)  # lock it before other processes can see it, and hold the lock until exit
     folder = new.rename(new.with_name(_PREFIX + new.name))
     atexit.register(shutil.rmtree, folder, ignore_errors=True)
     return str(folder)
@@ -46,10 +46,10 @@ def _where() -> str:
 
 
 def _lock(folder: Path) -> int | None:
-    """The descriptor that holds the lock; None where another process does."""
+    """Lock a folder and return the descriptor, or None if another process holds the lock."""
     try:
         descriptor = os.open(folder, os.O_RDONLY)
-    except OSError:  # it has just gone, or is somebody else's
+    except OSError:  # it was just removed or belongs to another user
         return None
     try:
         flock(descriptor, LOCK_EX | LOCK_NB)
