@@ -1,4 +1,4 @@
-"""Threads whose work is done when a test says so, and a runtime without a network."""
+"""Fake threads that a test steps by hand, and a runtime without a network."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ T = TypeVar("T")
 
 
 class SteppedThreads:
-    """Lanes whose work is done when the test says so; until then at once."""
+    """Fake thread lanes. Work runs immediately, or waits for `step` if `stepped` is set."""
 
     def __init__(self) -> None:
         self.stepped = False
@@ -48,7 +48,7 @@ class _Lane:
 
         def step() -> None:
             def tell(outcome: object) -> None:
-                if not done.called:  # by being cancelled
+                if not done.called:  # a cancelled Deferred has already fired
                     done.callback(outcome)  # type: ignore[arg-type]
 
             execute(work, *args).addBoth(tell)

@@ -83,7 +83,7 @@ class HeadLogTestCase(unittest.SynchronousTestCase):
             on_applied=lambda entries, _: self.applied.extend(entry.index for entry in entries),
             on_fatal=self.fatal.append,
         )
-        self.log.lead(True)  # else it would wait for more before it applies
+        self.log.lead(True)  # a follower would delay applying in order to batch entries
         self.successResultOf(Deferred.fromCoroutine(self.log.start()))
 
     def restart(self) -> None:
@@ -102,13 +102,13 @@ class HeadLogTestCase(unittest.SynchronousTestCase):
         return answer.last_index
 
     def refuse(self, request: AppendEntries) -> int:
-        """Where to try again."""
+        """Assert that `request` is rejected, and return the index at which to retry."""
         answer = self.follow(request)
         self.assertEqual((answer.accepted, answer.obeyed), (False, True))
         return answer.last_index
 
     def epochs(self) -> list[int]:
-        """Of all entries, as a reader of the log finds them, in memory and on disk."""
+        """Return the epoch of every entry, after checking that memory and disk agree."""
         found = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 1000)))
         stored = self.journal.read(1, 1000)
         self.assertEqual([one.epoch for one in found], [one.epoch for one in stored])
@@ -120,8 +120,8 @@ class HeadLogTestCase(unittest.SynchronousTestCase):
 
 
 class Following(HeadLogTestCase):
-    def test_taken(self) -> None:
-        """What fits is on stable storage when it is acknowledged, and applied once committed."""
+    def test_accepted(self) -> None:
+        """Matching entries are durable when acknowledged, and are applied once committed."""
         self.assertEqual(self.accept(message(0, 0, entries(1, 3))), 3)
         self.assertEqual(self.accept(message(3, 1, entries(4, 5), commit=2)), 5)
         self.assertEqual(self.applied, [1, 2])
@@ -132,8 +132,9 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.applied, [1, 2, 3, 4, 5])
 
     def test_of_a_later_release(self) -> None:
-        """What this release does not know ends the head before it is applied, and keeps it from
-        starting until a release that knows it is there."""
+        """An entry from a newer release stops the head before it is applied, and the head cannot
+        start until it is upgraded.
+        """
         later = journal.RaiseLevel(level=LATEST + 1, release="9.9")
         command = journal.Command(raise_level=later)
         raised = EncodedEntry.of(journal.Entry(epoch=1, index=4, command=command))
@@ -149,7 +150,9 @@ class Following(HeadLogTestCase):
         self.assertEqual((self.applied[-1], self.fatal), (4, []))
 
     def test_level(self) -> None:
-        """A level holds from its entry on, until that is taken back; a restart finds it."""
+        """A feature level takes effect with its entry, reverts if the entry is truncated, and
+        survives a restart.
+        """
         raise_level = journal.RaiseLevel(level=LATEST)
         command = journal.Command(raise_level=raise_level)
         raised = EncodedEntry.of(journal.Entry(epoch=1, index=2, command=command))
@@ -161,9 +164,10 @@ class Following(HeadLogTestCase):
         self.restart()
         self.assertEqual(self.log.level, LATEST)
 
-    def test_gathers(self) -> None:
-        """Where nobody waits for them, entries are applied together; at once where they are many,
-        or this head comes to lead."""
+    def test_follower_applies_in_batches(self) -> None:
+        """A follower applies entries in batches after a delay, or at once if the batch is full or
+        the head becomes leader.
+        """
         self.log.lead(False)
         self.accept(message(0, 0, entries(1, 3), commit=2))
         self.accept(message(3, 1, entries(4, 5), commit=4))
@@ -180,7 +184,7 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_acknowledged_when_durable(self) -> None:
-        """Nothing is acknowledged, nor offered to elections, before it is on stable storage."""
+        """Entries are neither acknowledged nor counted in elections before they are durable."""
         self.threads.stepped = True
         answer = self.begin(message(0, 0, entries(1, 3), commit=3))
         again = self.begin(message(0, 0, entries(1, 3), commit=3))
@@ -193,35 +197,39 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.log.position, LogPosition(1, 3))
 
     def test_stopped(self) -> None:
-        """What comes after the end is not written: the log may be another process's by then."""
+        """Nothing is written after the log has stopped, since another process may own it by
+        then.
+        """
         self.accept(message(0, 0, entries(1, 3)))
         self.successResultOf(Deferred.fromCoroutine(self.log.stop()))
         self.assertNoResult(self.begin(message(3, 1, entries(4, 5))))
         self.assertEqual(self.journal.last_index, 3)
 
     def test_gap(self) -> None:
-        """What would leave a gap is refused, with the end of the log as the place to go on."""
+        """Entries that would leave a gap are rejected, and the reply gives the end of the log."""
         self.accept(message(0, 0, entries(1, 3)))
         self.assertEqual(self.refuse(message(7, 1, entries(8, 9), commit=9)), 3)
         self.assertEqual(self.epochs(), [1] * 3)
         self.assertEqual(self.log.commit_index, 0)
 
-    def test_other_entry_before(self) -> None:
-        """What follows another entry than ours is refused; the place to go on is before that."""
+    def test_previous_entry_differs(self) -> None:
+        """Entries are rejected if the preceding entry differs, and the reply points before that
+        entry.
+        """
         self.accept(message(0, 0, entries(1, 5)))
         self.assertEqual(self.refuse(message(5, 2, entries(6, 6, 2))), 4)
         self.assertEqual(self.refuse(message(4, 2, entries(5, 6, 2))), 3)
         self.assertEqual(self.epochs(), [1] * 5)
 
     def test_committed_before(self) -> None:
-        """Below what is committed there is no need to go back: all logs are alike there."""
+        """The reply never points below the commit index, where all logs agree."""
         self.accept(message(0, 0, entries(1, 5), commit=4))
         self.assertEqual(self.refuse(message(5, 2, entries(6, 6, 2))), 4)
         self.assertEqual(self.accept(message(2, 1, entries(3, 4) + entries(5, 6, 2))), 6)
         self.assertEqual(self.epochs(), [1, 1, 1, 1, 2, 2])
 
     def test_conflict(self) -> None:
-        """What another leader had sent gives way, with all that came after it."""
+        """A conflicting entry from another leader is removed along with all entries after it."""
         self.accept(message(0, 0, entries(1, 9)))
         self.assertEqual(self.accept(message(5, 1, entries(6, 7, 2))), 7)
         self.assertEqual(self.epochs(), [1] * 5 + [2] * 2)
@@ -229,14 +237,16 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.epochs(), [1] * 5 + [2] * 2)
 
     def test_conflict_in_the_middle(self) -> None:
-        """Of one message the known part stays, and the rest takes the place of what was there."""
+        """If a message conflicts partway through, its matching prefix is kept and the rest replaces
+        the old entries.
+        """
         self.accept(message(0, 0, [*entries(1, 4), *entries(5, 9, 2)]))
         newer = [*entries(3, 4), *entries(5, 6, 2), *entries(7, 8, 3)]
         self.assertEqual(self.accept(message(2, 1, newer)), 8)
         self.assertEqual(self.epochs(), [1] * 4 + [2] * 2 + [3] * 2)
 
     def test_conflict_with_all(self) -> None:
-        """A log of which nothing was committed may be replaced from its first entry on."""
+        """A log with no committed entries can be replaced entirely."""
         self.accept(message(0, 0, entries(1, 4)))
         self.assertEqual(self.accept(message(0, 0, entries(1, 2, 2))), 2)
         self.assertEqual(self.epochs(), [2, 2])
@@ -244,7 +254,7 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.epochs(), [2, 2])
 
     def test_repeated(self) -> None:
-        """A message that comes twice is acknowledged twice, and written once."""
+        """A duplicate message is acknowledged again but written only once."""
         again = message(1, 1, entries(2, 4), commit=3)
         self.accept(message(0, 0, entries(1, 1)))
         self.accept(again)
@@ -253,15 +263,17 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.applied, [1, 2, 3])
 
     def test_late(self) -> None:
-        """An older message after a newer one takes nothing back."""
+        """An old message that arrives after a newer one does not truncate the log."""
         self.accept(message(0, 0, entries(1, 6), commit=5))
         self.assertEqual(self.accept(message(0, 0, entries(1, 2), commit=1)), 2)
         self.assertEqual(self.accept(message(3, 1)), 3)
         self.assertEqual(self.epochs(), [1] * 6)
         self.assertEqual(self.log.commit_index, 5)
 
-    def test_commit_beyond_what_came(self) -> None:
-        """What lies behind the message's end may be another leader's, and is not committed."""
+    def test_commit_index_beyond_message(self) -> None:
+        """Entries beyond the end of a message are not committed, since they may be from another
+        leader.
+        """
         self.accept(message(0, 0, entries(1, 6)))
         self.accept(message(0, 0, entries(1, 2), commit=6))
         self.assertEqual(self.applied, [1, 2])
@@ -269,7 +281,7 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.applied, [1, 2, 3, 4])
 
     def test_beyond_memory(self) -> None:
-        """Conflicts are found and settled in what is no longer held in memory, too."""
+        """Conflicts are also detected and resolved in entries that are no longer cached."""
         self.sizes = LogSizes(recent_entries=2)
         self.start()
         self.accept(message(0, 0, entries(1, 9)))
@@ -280,7 +292,9 @@ class Following(HeadLogTestCase):
 
 class Replacing(HeadLogTestCase):
     def test_large_entries(self) -> None:
-        """Memory holds few where they are long, and the log has them all."""
+        """The entry cache is bounded in bytes, and evicted entries can still be read from the
+        log.
+        """
         self.sizes = LogSizes(recent_bytes=10_000)
         self.restart()
         for index in range(1, 101):
@@ -291,8 +305,8 @@ class Replacing(HeadLogTestCase):
         found = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 200)))
         self.assertEqual([entry.index for entry in found], list(range(1, 101)))
 
-    def test_done_with(self) -> None:
-        """Entries leave memory once they are applied and no head that follows lacks them."""
+    def test_eviction(self) -> None:
+        """Entries leave the cache once they are applied and every follower has them."""
         self.log.followed = lambda: 100
         self.accept(message(0, 0, entries(1, 300), commit=200))
         self.clock.advance(0)
@@ -305,7 +319,9 @@ class Replacing(HeadLogTestCase):
         self.assertEqual(self.epochs()[:3], [1, 1, 1])
 
     def test_while_entries_are_applied(self) -> None:
-        """Whoever applies entries does not look for those that went with the old state."""
+        """Installing a snapshot while entries are being applied does not read entries that were
+        discarded with the old state.
+        """
         self.sizes = LogSizes(recent_entries=8)
         self.start()
         other = Namespace(SimulatedDisk(random.Random(5)).database("/other.db"))
@@ -324,8 +340,10 @@ class Replacing(HeadLogTestCase):
         self.successResultOf(replacing)
         self.assertEqual((self.fatal, self.log.applied_index), ([], 2000))
 
-    def test_before_it_was_committed(self) -> None:
-        """What a leader applied a moment ago, and SQLite has not committed, is in nobody's way."""
+    def test_with_open_transaction(self) -> None:
+        """An open SQLite transaction with recently applied entries does not block installing a
+        snapshot.
+        """
         self.patch(state_executor, "is_cheap", lambda _: True)
         self.accept(message(0, 0, entries(1, 3), commit=3))
         self.assertTrue(self.namespace.is_held)
@@ -339,13 +357,15 @@ class Replacing(HeadLogTestCase):
 
 
 class Disobeying(HeadLogTestCase):
-    def test_at_once(self) -> None:
-        """Entries of somebody who does not lead are not even looked at."""
+    def test_not_from_leader(self) -> None:
+        """Entries from a head that is not the leader are ignored."""
         self.assertFalse(self.follow(message(0, 0, entries(1, 3)), lambda: False).obeyed)
         self.assertEqual(self.epochs(), [])
 
     def test_while_it_is_written(self) -> None:
-        """Who votes for another while entries are being written acknowledges them no more."""
+        """A head that votes for another candidate during a write does not acknowledge the
+        entries.
+        """
         obeyed = True
         self.threads.stepped = True
         answer = self.begin(message(0, 0, entries(1, 3), commit=3), lambda: obeyed)
@@ -357,7 +377,7 @@ class Disobeying(HeadLogTestCase):
         self.assertEqual(self.log.commit_index, 0)
 
     def test_while_it_is_read(self) -> None:
-        """Who comes to lead while it looks into its log changes nothing in it any more."""
+        """A head that stops following while it reads its log leaves the log unchanged."""
 
         def obeys() -> bool:
             return obeyed
@@ -382,8 +402,10 @@ class Disobeying(HeadLogTestCase):
             self.threads.stepped = False
             self.assertEqual(self.epochs(), [1] * 9)
 
-    def test_while_it_is_cut(self) -> None:
-        """Who comes to lead while its log is being cut adds nothing of another's to it."""
+    def test_while_it_is_truncated(self) -> None:
+        """A head that stops following while it truncates its log does not append the old leader's
+        entries.
+        """
         self.accept(message(0, 0, entries(1, 9)))
         obeyed = True
         self.threads.stepped = True
@@ -403,7 +425,9 @@ class Leading(HeadLogTestCase):
         return Deferred.fromCoroutine(self.log.append(new, leads))
 
     def test_shipped_before_durable(self) -> None:
-        """Entries can be shipped while they are written, and count here only afterwards."""
+        """Entries can be sent to followers during the local write, but count locally only after
+        it.
+        """
         grown: list[int] = []
         self.log.grown = lambda: grown.append(self.log.last_index)
         self.threads.stepped = True
@@ -412,7 +436,7 @@ class Leading(HeadLogTestCase):
         self.assertEqual(self.log.position, LogPosition())
         shipped = self.successResultOf(Deferred.fromCoroutine(self.log.entries_from(1, 9)))
         self.assertEqual(len(shipped), 3)
-        self.log.commit_to(3)  # by the others alone
+        self.log.commit_to(3)  # committed by the followers alone
         self.threads.step("journal")
         self.successResultOf(added)
         self.assertEqual(self.log.position, LogPosition(1, 3))
@@ -420,9 +444,10 @@ class Leading(HeadLogTestCase):
         self.assertEqual(self.applied, [1, 2, 3])
 
     def test_after_the_leadership(self) -> None:
-        """What was numbered in a term that has ended does not come into the log any more.
+        """Entries numbered in a term that has ended are not appended.
 
-        Not even where its number fits: the entry before it may be another leader's by now.
+        This holds even if the index fits, because the preceding entry may by now be from another
+        leader.
         """
         self.successResultOf(self.append(entries(1, 4)))
         leads = True
@@ -439,7 +464,9 @@ class Leading(HeadLogTestCase):
         self.failureResultOf(self.append(entries(7, 7)), NotLeader)
 
     def test_log_time(self) -> None:
-        """A new leader goes on from the log's time, also in what is not applied yet (R9)."""
+        """A new leader continues from the log time of the last entry, even if that is not applied
+        yet (R9).
+        """
         self.accept(message(0, 0, [*entries(1, 3), *entries(40, 40)][:3]))
         time = self.successResultOf(Deferred.fromCoroutine(self.log.last_log_time_ms()))
         self.assertEqual(time, 1)
@@ -450,7 +477,9 @@ class Leading(HeadLogTestCase):
         self.assertEqual(time, 700)
 
     def test_backlog_is_replayed_in_full_batches(self) -> None:
-        """Small batches would keep a new leader with a slow disk from serving for seconds."""
+        """A backlog is applied in full batches; small ones would delay a new leader with a slow
+        disk for seconds.
+        """
         backlog = 3 * MAX_APPLIED
         self.accept(message(0, 0, entries(1, backlog)))
         self.restart()
@@ -465,7 +494,7 @@ class Leading(HeadLogTestCase):
 
 class Configurations(HeadLogTestCase):
     def test_newest(self) -> None:
-        """The newest configuration in the log counts, committed or not, also after a restart."""
+        """The newest configuration in the log applies, committed or not, and survives a restart."""
         self.assertEqual(self.log.voters, frozenset())
         self.accept(message(0, 0, [configure(1, 1, A), *entries(2, 3), configure(4, 1, A, B)]))
         self.assertEqual(self.log.voters, {A, B})
@@ -473,8 +502,8 @@ class Configurations(HeadLogTestCase):
         self.restart()
         self.assertEqual(self.log.voters, {A, B})
 
-    def test_taken_back(self) -> None:
-        """With the entry that made it, a configuration goes, and the one before it is back."""
+    def test_truncated(self) -> None:
+        """Truncating a configuration entry restores the previous configuration."""
         moved: list[frozenset[Member]] = []
         self.accept(message(0, 0, [configure(1, 1, A, B), *entries(2, 2)], commit=1))
         self.accept(message(2, 1, [configure(3, 1, A, B, C), *entries(4, 4)]))
@@ -490,16 +519,16 @@ class Configurations(HeadLogTestCase):
 
 class Failing(HeadLogTestCase):
     def test_sync(self) -> None:
-        """A head whose log cannot be synced acknowledges nothing any more, and exits (R16)."""
+        """A head that cannot sync its log stops acknowledging entries and exits (R16)."""
         self.accept(message(0, 0, entries(1, 2)))
         self.disk.fail_next("datasync", errno.EIO)
-        for last in (3, 3, 4):  # its leader sends them again until the process has ended
+        for last in (3, 3, 4):  # the leader retries until the process exits
             self.failureResultOf(self.begin(message(2, 1, entries(3, last))), DiskFailed)
         self.assertEqual([type(error) for error in self.fatal], [DiskFailed])
         self.assertEqual(self.log.position, LogPosition(1, 2))
 
-    def test_unforeseen(self) -> None:
-        """Nor is anything acknowledged that was not written for any other reason."""
+    def test_unexpected_error(self) -> None:
+        """An unexpected error in writing the log is fatal, and the entries are not acknowledged."""
         self.accept(message(0, 0, entries(1, 2)))
         self.patch(self.journal, "append", Mock(side_effect=MemoryError))
         self.failureResultOf(self.begin(message(2, 1, entries(3, 3))), MemoryError)
@@ -507,7 +536,7 @@ class Failing(HeadLogTestCase):
         self.assertEqual(len(self.fatal), 1)
 
     def test_state(self) -> None:
-        """A head whose state cannot follow its log exits."""
+        """A head exits if it cannot apply a committed entry."""
         self.patch(self.namespace, "apply", lambda entries: 1 // 0)
         self.accept(message(0, 0, entries(1, 2), commit=2))
         self.assertEqual(len(self.fatal), 1)

@@ -35,7 +35,7 @@ def entries(first: int, last: int, epoch: int = 1) -> list[EncodedEntry]:
 
 
 def write(disk: SimulatedDisk, path: str, data: bytes) -> None:
-    """Make the whole file so, durably."""
+    """Replace the file's contents with `data` and sync it."""
     with closing(disk.open(path, writable=True)) as file:
         file.truncate(0)
         file.pwrite([data], 0)
@@ -54,7 +54,7 @@ class JournalTestCase(unittest.SynchronousTestCase):
         return log
 
     def small_segments(self) -> None:
-        """One group fills a segment."""
+        """Make segments so small that one group fills each."""
         self.sizes = LogSizes(segment_bytes=64)
 
     def assertHolds(self, log: Journal, first: int, last: int) -> None:
@@ -64,13 +64,13 @@ class JournalTestCase(unittest.SynchronousTestCase):
 
 class Appending(JournalTestCase):
     def test_empty(self) -> None:
-        """A new log has nothing in it."""
+        """A new log is empty."""
         log = Journal.open(self.disk, FOLDER)
         self.assertHolds(log, 1, 0)
         self.assertEqual((log.last_epoch, log.read(1, 1)), (0, []))
 
     def test_append(self) -> None:
-        """What was appended survives a loss of power, and is read from any index on."""
+        """Appended entries survive a power loss and can be read from any index."""
         self.filled(entries(1, 3), entries(4, 4), entries(5, 9, epoch=2))
         self.disk.crash()
         log = Journal.open(self.disk, FOLDER)
@@ -83,7 +83,7 @@ class Appending(JournalTestCase):
         self.assertHolds(log, 1, 10)
 
     def test_segments(self) -> None:
-        """A full segment is followed by another, and all are read as one log."""
+        """A new segment starts when one is full, and all segments are read as one log."""
         self.small_segments()
         self.filled(entries(1, 3), entries(4, 4), entries(5, 6))
         self.disk.crash()
@@ -91,8 +91,9 @@ class Appending(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 6)
 
     def test_level_raised(self) -> None:
-        """From the entry on that raises the log's level the first release refuses the log; before
-        that, and once it was taken back, it reads all of it."""
+        """An entry that raises the feature level starts a segment that the first release rejects.
+        Before that entry, and after it is truncated, the first release can read the whole log.
+        """
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
         entry = EncodedEntry.of(journal.Entry(epoch=1, index=4, command=raised))
         log = self.filled(entries(1, 3), [entry, *entries(5, 5)], entries(6, 7))
@@ -104,7 +105,9 @@ class Appending(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 5)
 
     def test_level_raised_in_an_empty_segment(self) -> None:
-        """As after a state was taken in, or entries were taken back from its first one on."""
+        """The level can be raised in an empty segment, as left by a snapshot installation or a
+        truncation.
+        """
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
         log = self.filled()
         log.begin_at(8)
@@ -121,16 +124,16 @@ class Appending(JournalTestCase):
         self.assertEqual(self.versions(), [2])
 
     def versions(self) -> list[int]:
-        """What the headers of all segments say."""
+        """Return the format version in each segment's header."""
         headers = [read_file(self.disk, f"{FOLDER}/{name}") for name in self.disk.names(FOLDER)]
         return [int.from_bytes(header[6:8], "big") for header in headers]
 
     def test_gap(self) -> None:
-        """Indexes follow each other without gaps; anything else is a broken invariant."""
+        """Appending an entry that leaves a gap in the indexes violates an invariant."""
         self.assertRaises(AssertionError, self.filled(entries(1, 3)).append, entries(5, 5))
 
     def test_failed_sync(self) -> None:
-        """After a sync that failed nothing is taken any more (R16)."""
+        """After a failed sync the log rejects all further writes (R16)."""
         log = self.filled(entries(1, 3))
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, log.append, entries(4, 4))
@@ -140,8 +143,9 @@ class Appending(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
 
     def test_started_after_failed_sync(self) -> None:
-        """The next start does not take for written what memory alone shows: where that is torn it
-        goes, where it is whole it is written again; and what is appended then survives, too."""
+        """After a failed sync, the next start does not trust the page cache: it drops a torn group
+        and rewrites a complete one. Later appends survive a crash too.
+        """
         for last_index, is_torn in ((3, True), (4, False)):
             self.setUp()
             log = self.filled(entries(1, 3))
@@ -158,7 +162,9 @@ class Appending(JournalTestCase):
             self.assertHolds(Journal.open(self.disk, FOLDER), 1, 6)
 
     def test_unwritten_is_unreadable(self) -> None:
-        """Where the system refuses to read what it failed to write, memory's copy is saved."""
+        """If the disk cannot read back data that it failed to write, the copy in the page cache is
+        saved.
+        """
         log = self.filled(entries(1, 3))
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, log.append, entries(4, 4))
@@ -169,15 +175,17 @@ class Appending(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 4)
 
     def test_unreadable_and_torn(self) -> None:
-        """A copy that is not whole takes the place of nothing."""
+        """A torn copy in the page cache does not replace an unreadable segment."""
         self.filled(entries(1, 3)).close()
         with closing(self.disk.open(FIRST, writable=True)) as file:
             file.truncate(file.size() - 1)
         self.disk.fail_next("pread", errno.EIO)
         self.assertRaises(DiskFailed, Journal.open, self.disk, FOLDER)
 
-    def test_believed_before(self) -> None:
-        """An earlier release went on from what was never written: it is saved from memory."""
+    def test_earlier_release_continued_after_failed_sync(self) -> None:
+        """If an earlier release appended after data that never reached the disk, that data is saved
+        from the page cache.
+        """
         log = self.filled(entries(1, 3))
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, log.append, entries(4, 20))
@@ -190,7 +198,7 @@ class Appending(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 40)
 
     def test_full_disk(self) -> None:
-        """A write that failed is as final: part of it may be there."""
+        """A failed write is as final as a failed sync, because part of it may be on disk."""
         log = self.filled(entries(1, 3))
         self.disk.fail_next("pwrite", errno.ENOSPC)
         self.assertRaises(NoSpace, log.append, entries(4, 4))
@@ -199,7 +207,9 @@ class Appending(JournalTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(st.integers(0, 2**32), st.integers(1, 60), st.sampled_from([64, 300, 1 << 20]))
     def test_power_loss(self, seed: int, operations: int, segment_bytes: int) -> None:
-        """Whenever the power fails, what was acknowledged is there, and at most one group more."""
+        """After a power loss at any point, the log has all acknowledged entries and at most one
+        more group.
+        """
         sizes = LogSizes(segment_bytes=segment_bytes, ahead_bytes=150)
         rng = random.Random(seed)
         disk = SimulatedDisk(rng)
@@ -235,7 +245,9 @@ class Zeros(JournalTestCase):
         return len(read_file(self.disk, FIRST))
 
     def test_written_over(self) -> None:
-        """Groups take their place, and the file does not grow; a start cuts what is left."""
+        """Groups overwrite the preallocated space without growing the file, and startup trims the
+        rest.
+        """
         self.assertEqual([self.log.preallocate() for _ in range(2)], [True, False])
         self.log.append(entries(4, 5))
         self.assertEqual(self.size(), self.end + 1000)
@@ -244,20 +256,22 @@ class Zeros(JournalTestCase):
         self.assertLess(self.size(), self.end + 1000)
 
     def test_within_the_segment(self) -> None:
-        """None are written where no group will go."""
+        """No space is preallocated beyond the segment's size limit."""
         self.sizes = LogSizes(ahead_bytes=1000, segment_bytes=1000)
         self.assertFalse(self.filled(entries(4, 4)).preallocate())
 
     def test_next_segment(self) -> None:
-        """One that ends early, as the level is raised, keeps none: they would be damage there."""
+        """A segment that ends early because the level is raised drops its preallocated zeros, which
+        would look like corruption.
+        """
         self.log.preallocate()
         raised = journal.Command(raise_level=journal.RaiseLevel(level=2))
         self.log.append([EncodedEntry.of(journal.Entry(epoch=1, index=4, command=raised))])
         self.disk.crash()
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 4)
 
-    def test_taken_back(self) -> None:
-        """What is cut before them stays away."""
+    def test_truncated(self) -> None:
+        """Preallocation does not bring back truncated entries."""
         self.log.preallocate()
         self.log.append(entries(4, 9))
         self.log.truncate_from(3)
@@ -266,21 +280,21 @@ class Zeros(JournalTestCase):
         self.disk.crash()
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
 
-    def test_no_room(self) -> None:
-        """The log goes on without them."""
+    def test_disk_full(self) -> None:
+        """The log keeps working if there is no space to preallocate."""
         self.disk.fail_next("pwrite", errno.ENOSPC)
         self.assertFalse(self.log.preallocate())
         self.log.append(entries(4, 4))
         self.assertHolds(self.log, 1, 4)
 
     def test_failed_sync(self) -> None:
-        """That is as final as a group's (R16)."""
+        """A failed sync of preallocated space is as final as a failed sync of a group (R16)."""
         self.disk.fail_next("datasync", errno.ENOSPC)
         self.assertRaises(NoSpace, self.log.preallocate)
         self.assertRaises(DiskFailed, self.log.append, entries(4, 4))
 
     def test_unwritten_is_unreadable(self) -> None:
-        """Memory's copy is saved, though it ends with them."""
+        """The copy in the page cache is saved even if it ends with preallocated zeros."""
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, self.log.preallocate)
         self.disk.kill()
@@ -288,14 +302,14 @@ class Zeros(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 3)
 
     def test_closed(self) -> None:
-        """The folder may be another process's by then."""
+        """A closed log does not preallocate, since another process may own the folder by then."""
         self.log.close()
         self.assertEqual((self.log.preallocate(), self.size()), (False, self.end))
 
 
 class Damage(JournalTestCase):
     def test_torn_anywhere(self) -> None:
-        """The last group may end anywhere: it is cut, and what is before it stays (R3)."""
+        """A last group that is torn at any byte is dropped, and earlier groups are kept (R3)."""
         self.filled(entries(1, 2), entries(3, 4))
         end = len(read_file(self.disk, FIRST))
         self.filled(entries(5, 6))
@@ -310,7 +324,9 @@ class Damage(JournalTestCase):
         self.assertHolds(Journal.open(self.disk, FOLDER), 1, 5)
 
     def test_last_group_damaged_anywhere(self) -> None:
-        """A last group that was written in part, in whatever order, is cut as well."""
+        """A last group that is corrupt at any byte, as after reordered partial writes, is
+        dropped.
+        """
         self.filled(entries(1, 2))
         end = len(read_file(self.disk, FIRST))
         self.filled(entries(3, 4))
@@ -321,7 +337,9 @@ class Damage(JournalTestCase):
             self.assertHolds(Journal.open(self.disk, FOLDER), 1, 2)
 
     def test_damaged_before(self) -> None:
-        """Damage anywhere before the last group is told, and nothing is cut (R3)."""
+        """Corruption anywhere before the last group raises an error, and nothing is truncated
+        (R3).
+        """
         self.filled(entries(1, 2), entries(3, 4))
         end = len(read_file(self.disk, FIRST))
         self.filled(entries(5, 6))
@@ -334,7 +352,7 @@ class Damage(JournalTestCase):
         self.assertEqual(len(read_file(self.disk, FIRST)), len(whole))
 
     def test_damaged_segment(self) -> None:
-        """Only the last segment may end early; one before it, or missing, is damage."""
+        """Only the last segment may end early; a short or missing earlier segment is corruption."""
         self.small_segments()
         self.filled(entries(1, 2), entries(3, 4), entries(5, 6))
         second = f"{FOLDER}/{3:020}.journal"
@@ -345,13 +363,13 @@ class Damage(JournalTestCase):
         self.assertRaises(IntegrityError, Journal.open, self.disk, FOLDER)
 
     def test_renamed_segment(self) -> None:
-        """A segment under another's name is damage."""
+        """A segment whose file name does not match its first index is corrupt."""
         self.filled(entries(1, 2))
         self.disk.rename(FIRST, f"{FOLDER}/{9:020}.journal")
         self.assertRaises(IntegrityError, Journal.open, self.disk, FOLDER)
 
     def test_torn_header(self) -> None:
-        """A segment whose very first write was torn never was."""
+        """A segment whose first write was torn is discarded."""
         self.small_segments()
         self.filled(entries(1, 2), entries(3, 4))
         second = f"{FOLDER}/{3:020}.journal"
@@ -363,13 +381,15 @@ class Damage(JournalTestCase):
             self.assertHolds(Journal.open(self.disk, FOLDER), 1, 2)
 
     def test_read_damage(self) -> None:
-        """Damage that came after opening is found by whoever reads."""
+        """Corruption that occurs after the log was opened is detected on read."""
         log = self.filled(entries(1, 2))
         self.disk.flip_bits(FIRST, 100)
         self.assertRaises(IntegrityError, log.read, 1, 9)
 
     def test_newer(self) -> None:
-        """A log of a later release is refused by name (R24)."""
+        """A log from a newer release is rejected with an error that names its format version
+        (R24).
+        """
         self.filled(entries(1, 2))
         header = struct.pack(">6sHQ", b"FGJRNL", LOG.newest + 1, 1)
         write(self.disk, FIRST, header + blake3(header).digest(16))
@@ -396,7 +416,7 @@ class Cutting(JournalTestCase):
         self.assertHolds(log, 5, 7)
 
     def test_truncate(self) -> None:
-        """The end of the log is taken back up to any index, also within a group."""
+        """The log can be truncated at any index, including within a group."""
         for segment_bytes in (64, 1 << 20):
             self.sizes = LogSizes(segment_bytes=segment_bytes)
             for index in range(1, 9):
@@ -412,7 +432,9 @@ class Cutting(JournalTestCase):
                 self.assertEqual(again.read(kept + 1, 1)[0].epoch, 2)
 
     def test_truncate_leaves_groups(self) -> None:
-        """What stays is read as quickly as before: in the groups in which it was written."""
+        """Truncation keeps the remaining entries in their original groups, so that reads stay
+        fast.
+        """
         log = self.filled(*(entries(first, first + 9) for first in range(1, 100, 10)))
         log.truncate_from(96)
         self.assertEqual(read_file(self.disk, FIRST).count(b"FGgp"), 10)
@@ -421,7 +443,7 @@ class Cutting(JournalTestCase):
         self.assertHolds(log, 1, 90)
 
     def test_truncate_after_compaction(self) -> None:
-        """A log whose beginning is gone keeps its place when all the rest is taken back."""
+        """A compacted log keeps its starting index when all remaining entries are truncated."""
         self.small_segments()
         log = self.filled(entries(1, 2), entries(3, 4))
         log.compact_below(3)

@@ -21,19 +21,21 @@ class Turns(HeadLogTestCase):
         self.ahead.turn()
 
     def steps(self) -> int:
-        """Of zeros that were written."""
+        """Return the number of preallocation steps that have been written."""
         return len(read_file(self.disk, segment_path("/node/log", 1))) // MAX_ZEROS_BYTES
 
-    def test_quiet(self) -> None:
-        """They are written once nothing came between two turns."""
+    def test_idle(self) -> None:
+        """Space is preallocated once no entry has arrived between two ticks."""
         self.accept(message(1, 1, entries(2, 2)))
         self.ahead.turn()
         self.assertEqual(self.steps(), 0)
         self.ahead.turn()
         self.assertEqual(self.steps(), 3)
 
-    def test_gives_way(self) -> None:
-        """An entry waits for one step at most; the others follow in the next pause."""
+    def test_yields_to_entries(self) -> None:
+        """An entry waits for at most one preallocation step; the other steps run when the log is
+        next idle.
+        """
         self.threads.stepped = True
         self.ahead.turn()
         answer = self.begin(message(1, 1, entries(2, 2)))
@@ -46,15 +48,15 @@ class Turns(HeadLogTestCase):
             self.ahead.turn()
         self.assertEqual(self.steps(), 3)
 
-    def test_little_room(self) -> None:
-        """A disk that gets full has none, until there is room again (R22)."""
+    def test_low_space(self) -> None:
+        """Preallocation is suspended while the disk is nearly full (R22)."""
         for has_ample_space, steps in ((False, 0), (True, 3)):
             self.patch(self.log, "has_ample_space", has_ample_space.__bool__)
             self.ahead.turn()
             self.assertEqual(self.steps(), steps)
 
     def test_disk_fails(self) -> None:
-        """The head ends (R16)."""
+        """A failed sync during preallocation stops the head (R16)."""
         self.disk.fail_next("datasync", errno.EIO)
         self.ahead.turn()
         self.assertEqual([type(one) for one in self.fatal], [DiskFailed])

@@ -35,7 +35,9 @@ A, B, C, D, E = (Member(f"head-{number}", b"1") for number in range(1, 6))
 
 class Committed(unittest.SynchronousTestCase):
     def test_majority(self) -> None:
-        """Committed is what a majority of the voters holds; who is not known holds nothing."""
+        """An index is committed if a majority of the voters has it; a voter with no known index has
+        nothing.
+        """
         three = {A, B, C}
         self.assertEqual(quorum_index({A: 7}, {A}), 7)
         self.assertEqual(quorum_index({A: 7}, {A, B}), 0)
@@ -47,13 +49,15 @@ class Committed(unittest.SynchronousTestCase):
         self.assertEqual(quorum_index({A: 7}, set()), 0)
 
     def test_no_vote(self) -> None:
-        """Heads without a vote, and other incarnations, do not count (R2)."""
+        """Non-voting heads and other incarnations of a voter do not count toward the quorum
+        (R2).
+        """
         another = Member(B.name, b"2")
         self.assertEqual(quorum_index({A: 7, another: 7, D: 7}, {A, B, C}), 0)
 
 
 class Head:
-    """A log, on a disk and in threads of its own."""
+    """A head's log, with its own disk and threads."""
 
     def __init__(self, clock: Clock, me: Member, log: Sequence[journal.Entry]) -> None:
         self.me = me
@@ -72,12 +76,12 @@ class Head:
             on_applied=lambda entries, outcomes: None,
             on_fatal=self.fatal.append,
         )
-        self.log.lead(True)  # so that nothing waits before it is applied
+        self.log.lead(True)  # so that entries are applied without delay
         self.started = Deferred.fromCoroutine(self.log.start())
 
 
 class Wire:
-    """What the leader sees of a link to a follower: requests are lost, answers are lost."""
+    """A fake link from the leader to a follower that can lose requests and replies."""
 
     def __init__(self, clock: Clock, follower: Head) -> None:
         self.sent: list[AppendEntries] = []
@@ -109,7 +113,7 @@ class Wire:
 
 
 def entries(epochs: Sequence[int]) -> list[journal.Entry]:
-    """Entry i has the i-th epoch, and says by whom it was made."""
+    """Return one entry for each item of `epochs`, each naming the leader of its epoch."""
     return [
         journal.Entry(
             epoch=epoch,
@@ -157,7 +161,7 @@ class ShippingCase(unittest.SynchronousTestCase):
         self.leader.log.moved = self.replicator.count
 
     def follow(self) -> None:
-        """A leader and one other head, which has all of its log."""
+        """Set up a leader and one follower that has caught up."""
         self.world(configured([1], A, B), [], epoch=1)
         self.replicator.serve({B})
         self.append(self.entry(1))
@@ -203,12 +207,14 @@ class ShippingCase(unittest.SynchronousTestCase):
 
 class Ships(ShippingCase):
     def test_commits(self) -> None:
-        """An entry of its own epoch that a majority holds commits itself and all before it (R4)."""
+        """An entry of the leader's own epoch that a majority holds is committed, along with all
+        earlier entries (R4).
+        """
         self.world(configured([1, 1, 2], A, B, C), [], epoch=3)
         self.replicator.serve({B, C})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 3)
-        self.assertEqual(self.leader.log.commit_index, 0)  # though a majority holds all of it
+        self.assertEqual(self.leader.log.commit_index, 0)  # although a majority has all the entries
         self.append(self.entry(3))
         self.pass_time(0.1)
         self.assertEqual(self.leader.log.commit_index, 4)
@@ -216,8 +222,8 @@ class Ships(ShippingCase):
         self.assertEqual(self.follower.log.applied_index, 4)
         self.finish()
 
-    def test_started_again(self) -> None:
-        """A head that was away hears what is committed, also where nothing new comes."""
+    def test_restarted_follower(self) -> None:
+        """A restarted follower learns the commit index even if there are no new entries."""
         self.follow()
         self.follower = Head(self.clock, B, self.whole(self.follower))
         self.wire = Wire(self.clock, self.follower)
@@ -231,7 +237,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_not_without_a_majority(self) -> None:
-        """What the leader alone holds is not committed, however long it takes."""
+        """An entry that only the leader holds is never committed."""
         self.world(configured([1], A, B, C), [], epoch=2)
         self.linked = False
         self.replicator.serve({B, C})
@@ -244,7 +250,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_refused_and_sent_again(self) -> None:
-        """In a log with other entries the place is found from where on it is to be made ours."""
+        """The leader finds where a follower's log diverges and overwrites it from there."""
         self.world(configured([1, 1, 1, 3, 3, 3], A, B), configured([1, 1, 2, 2], A, B), epoch=4)
         self.replicator.serve({B})
         self.append(self.entry(4))
@@ -253,8 +259,10 @@ class Ships(ShippingCase):
         self.assertEqual(self.leader.log.commit_index, 7)
         self.finish()
 
-    def test_many_others(self) -> None:
-        """Thousands of other entries, as of a leader that was cut off, are passed in few steps."""
+    def test_long_divergence(self) -> None:
+        """Thousands of divergent entries, as left by a partitioned leader, are skipped in a few
+        round trips.
+        """
         self.world(configured([1] * 99 + [3] * 3000, A, B), configured([1] * 99 + [2] * 2500, A, B),
                    epoch=4)  # fmt: skip
         self.replicator.serve({B})
@@ -265,7 +273,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_not_beyond_the_log(self) -> None:
-        """On the way back no step leads to where our log has no entry any more."""
+        """The search for the point of divergence does not go below the leader's first entry."""
         self.patch(HeadLog, "first_index", 90)
         self.world(configured([1] * 99 + [3] * 100, A, B), configured([1] * 99 + [2] * 80, A, B),
                    epoch=4)  # fmt: skip
@@ -276,7 +284,9 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_far_behind(self) -> None:
-        """One that lacks thousands of entries gets them in bounded messages, without searching."""
+        """A follower that lacks thousands of entries receives them in bounded messages, without a
+        search.
+        """
         self.world(configured([1] * 5000, A, B), [], epoch=1)
         self.replicator.serve({B})
         self.pass_time(2)
@@ -287,7 +297,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_large_entries(self) -> None:
-        """A message ends before it grows large, and has one entry at least."""
+        """A message is limited in bytes but always carries at least one entry."""
         self.patch(shipping_module, "MAX_BYTES", 100)
         log = configured([1] * 9, A, B)
         for one in log[3:5]:
@@ -298,9 +308,10 @@ class Ships(ShippingCase):
         self.assertEqual(self.follower.log.last_index, 9)
         self.finish()
 
-    def test_unforeseen(self) -> None:
-        """Whatever keeps a leader from sending its log, it ends: it would go on to renew its lease,
-        and the others would stay behind."""
+    def test_unexpected_error(self) -> None:
+        """Any unexpected error in replication stops the leader, which would otherwise keep renewing
+        its lease while the followers fall behind.
+        """
         self.follow()
         self.wire.fate = Mock(side_effect=MemoryError)
         self.adding(self.entry(1)).addErrback(lambda _: None)
@@ -308,8 +319,8 @@ class Ships(ShippingCase):
         self.assertEqual(len(self.leader.fatal), 1)
         self.finish()
 
-    def test_disobeyed(self) -> None:
-        """What somebody who follows another answers counts for nothing."""
+    def test_follower_of_another_leader(self) -> None:
+        """Replies from a head that follows another leader do not count."""
         self.world(configured([1], A, B), configured([1], A, B), epoch=2)
         self.wire.obeyed = False
         self.replicator.serve({B})
@@ -320,7 +331,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_unanswered(self) -> None:
-        """What came and was not answered is sent again, and is there once."""
+        """Entries whose reply was lost are sent again and stored only once."""
         self.world(configured([1], A, B), [], epoch=2)
         fates = iter(["unanswered", "lost"])
         self.wire.fate = lambda: next(fates, "arrives")
@@ -332,7 +343,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_idle(self) -> None:
-        """With nothing new, nothing is sent."""
+        """No messages are sent while there are no new entries."""
         self.follow()
         sent = len(self.wire.sent)
         self.pass_time(60)
@@ -340,7 +351,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_no_waiting(self) -> None:
-        """An entry is on its way at once, also while a commit waits to be told."""
+        """A new entry is sent immediately, even while a commit notification is being delayed."""
         self.world(configured([1], A, B), [], epoch=1)
         self.replicator.serve({B})
         self.append(self.entry(1))
@@ -354,7 +365,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_removed(self) -> None:
-        """A head that is to have no vote any more hears of it only when that is committed."""
+        """A head receives the entry that removes its vote only after that entry is committed."""
         self.world(configured([1], A, B, C), [], epoch=1)
         self.replicator.serve({B, C})
         self.append(self.entry(1))
@@ -374,7 +385,9 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_new_head_before_any_commit(self) -> None:
-        """An empty head without a vote waits for the first commit of a term, quietly."""
+        """An empty non-voting head receives no entries, and few messages, before the term's first
+        commit.
+        """
         self.world(configured([1], A, C), [], epoch=2)
         self.replicator.serve({B, C})
         self.append(self.entry(2))
@@ -383,8 +396,10 @@ class Ships(ShippingCase):
         self.assertLess(len(self.wire.sent), 5)
         self.finish()
 
-    def test_far_away(self) -> None:
-        """Entries do not wait for the answers to those before; a few messages are on their way."""
+    def test_pipelining(self) -> None:
+        """Messages are sent without waiting for earlier replies, up to a limit on those in
+        flight.
+        """
         self.follow()
         self.wire.seconds = 1.0
         sent = len(self.wire.sent)
@@ -398,8 +413,8 @@ class Ships(ShippingCase):
         self.assertEqual(self.leader.log.commit_index, first + 6)
         self.finish()
 
-    def test_lost_on_the_way(self) -> None:
-        """Where one of several messages is lost, all from it on are sent again."""
+    def test_lost_in_flight(self) -> None:
+        """If one of several messages in flight is lost, it and all later ones are sent again."""
         self.follow()
         self.wire.seconds = 1.0
         fates = iter(["arrives", "lost", "arrives", "unanswered"])
@@ -412,7 +427,7 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_after_the_end(self) -> None:
-        """Once the term has ended nothing is sent, and nothing more is committed by it."""
+        """After the term has ended, the replicator sends and commits nothing."""
         self.world(configured([1], A, B), [], epoch=2)
         self.linked = False
         self.replicator.serve({B})
@@ -426,7 +441,9 @@ class Ships(ShippingCase):
         self.finish()
 
     def test_end_while_reading(self) -> None:
-        """What is read while the term ends is not sent: it may be of two logs."""
+        """Entries being read when the term ends are not sent, since they may come from two
+        different logs.
+        """
         self.world(configured([1] * 3, A, B), [], epoch=2)
         self.leader.log._cache.clear()  # so that the log is read from the disk
         self.replicator.serve({B})
@@ -435,8 +452,8 @@ class Ships(ShippingCase):
         self.assertEqual(self.wire.sent, [])
         self.finish()
 
-    def test_one_that_is_served_no_more(self) -> None:
-        """A head that has left gets nothing, and can come back."""
+    def test_follower_leaves_and_returns(self) -> None:
+        """A head that has left receives no entries, and catches up when it returns."""
         self.world(configured([1], A, B), [], epoch=1)
         self.replicator.serve({B})
         self.pass_time(1)
@@ -460,12 +477,15 @@ class AnyLogs(ShippingCase):
         seconds=st.sampled_from((0.0, 0.1)),
         seed=st.integers(0, 2**16),
     )
-    def test_alike(
+    def test_logs_converge(
         self, shared: int, ours: list[int], theirs: list[int], seconds: float, seed: int
     ) -> None:
-        """Whatever two logs hold, and whatever is lost, the follower's becomes the leader's."""
+        """The follower's log converges to the leader's for any initial logs and any message
+        loss.
+        """
         rng = random.Random(seed)
-        # Each epoch has one leader, whose entries are the same everywhere: even ones are ours.
+        # Each epoch has one leader, whose entries are the same in every log. Even epochs are the
+        # leader's and odd epochs the follower's.
         mine = configured([1] * shared + sorted(epoch * 2 for epoch in ours), A, B)
         other = configured([1] * shared + sorted(epoch * 2 + 1 for epoch in theirs), A, B)
         self.world(mine, other, epoch=20)

@@ -1,4 +1,4 @@
-"""What other heads said of their disks, and what they have when they come again."""
+"""Tests for detecting that a head has returned with an older copy of its disk."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from filegrid.protocol.wire import frame_pb2
 
 
 class FakeLink:
-    """A link as far as a witness looks at it: who is at the other end."""
+    """A fake link with only what the rollback detector reads: the peer's identity and hello."""
 
     def __init__(self, boot: int, run: bytes, index: int, epoch: int, incarnation: bytes) -> None:
         on_disk = frame_pb2.OnDisk(run=run, log_index=index, epoch=epoch)
@@ -49,54 +49,56 @@ class RollbackCase(SynchronousTestCase):
 
 class Meets(RollbackCase):
     def test_restarts(self) -> None:
-        """One that has all that it said is welcome, however often it starts."""
+        """A head that still has everything it reported is accepted after any number of restarts."""
         self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15, epoch=3))
         self.meet(1, 10, 2)  # another link to the same process
         self.rollback.hear(self.meet(2, 15, 3), DiskProgress(log_index=16))
         self.meet(5, 16, 3)
 
     def test_entries_lost(self) -> None:
-        """Entries that it had, and that are committed, are missed, at every start."""
+        """A head that has lost committed entries is rejected at every start until it has them."""
         self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15))
         self.assertIn("log index 14", self.refuse(2, 14, 2))
         self.refuse(3, 14, 9)
         self.meet(4, 15, 2)
 
     def test_vote_lost(self) -> None:
-        """So is an epoch that it voted in, or granted a lease in."""
+        """A head that has forgotten an epoch in which it voted or granted a lease is rejected."""
         for epoch, message in ((3, Vote(3)), (4, LeaseGrant(4, 1))):
             link = self.meet(epoch, 10, epoch - 1)
             self.say(link, message)
             self.refuse(epoch + 1, 10, epoch - 1)
 
     def test_not_stored(self) -> None:
-        """Of an epoch that it merely asks about nothing is on its disk."""
+        """An epoch that a head only proposed need not be on its disk."""
         self.say(self.meet(1, 10, 2), Election(3, LogPosition(2, 10), 0))
         self.meet(2, 10, 2)
 
-    def test_started_less_often(self) -> None:
-        """A count of starts that was seen before, in another process, is one of an old disk."""
+    def test_boot_count_goes_back(self) -> None:
+        """A boot count that another process has already used indicates an old disk."""
         self.meet(4, 10, 2)
         self.refuse(3, 10, 2)
         self.assertIn("its boot count is 4", self.refuse(4, 10, 2, run=b"other"))
         self.meet(4, 10, 2)
 
-    def test_last_words(self) -> None:
-        """What an earlier process said and what comes late counts against a later one."""
+    def test_late_report(self) -> None:
+        """A late report from an earlier process of a head counts against its later process."""
         link = self.meet(1, 10, 2)
         self.meet(2, 10, 2)
         self.rollback.hear(link, DiskProgress(log_index=11))
         self.refuse(2, 10, 2)
 
     def test_other_incarnation(self) -> None:
-        """One that was emptied has promised nothing."""
+        """A head that was wiped is a new incarnation and is not bound by earlier reports."""
         self.rollback.hear(self.meet(9, 10, 2), DiskProgress(log_index=15, epoch=9))
         self.meet(1, 0, 0, incarnation=b"j")
 
 
 class IsTold(RollbackCase):
-    def test_of_itself(self) -> None:
-        """A refusal of this head's own disk is passed on; other losses of links are nothing."""
+    def test_own_disk_rejected(self) -> None:
+        """The callback runs only if a peer rejects this head's own disk, not for other link
+        losses.
+        """
         link = self.meet(1, 10, 2)
         self.rollback.link_down(link, Unavailable("lost"))
         self.rollback.link_down(link, OutdatedDisk("older", "head-2"))

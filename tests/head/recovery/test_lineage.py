@@ -16,7 +16,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 
 class Beginning(SynchronousTestCase):
     def test_full(self) -> None:
-        """Who restores a grid onto a full disk is told that it is full, and which."""
+        """Restoring a grid onto a full disk raises NoSpace, which names the data directory."""
         disk = SimulatedDisk(random.Random(1))
         birth = NewLineage(grid_id="g", name="head-1", lineage=2, rng=random.Random(1))
 

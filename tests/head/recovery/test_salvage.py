@@ -1,4 +1,4 @@
-"""What files are made of what chunks say of themselves."""
+"""Tests for reconstructing files from chunk headers."""
 
 from __future__ import annotations
 
@@ -67,26 +67,30 @@ def versions(*headers: ChunkHeader) -> list[SalvagedVersion]:
 
 class Versions(SynchronousTestCase):
     def test_whole(self) -> None:
-        """A version is whole where its chunks are all there, in whatever order they are found."""
+        """A version is complete if all its chunks are found, in any order."""
         (one,) = versions(header(1, 2, length=9, count=3), header(1, 0), header(1, 1), header(1, 0))
         self.assertTrue(one.whole)
         self.assertEqual([chunk.length for chunk in one.runs[0]], [CHUNK, CHUNK, 9])
 
     def test_missing(self) -> None:
-        """One that lacks its first chunk, one between or its last is not whole, but in runs."""
+        """A version that lacks its first, a middle or its last chunk is incomplete and is split
+        into runs.
+        """
         for kept, runs in (((1, 2), [1]), ((0, 2), [0, 2]), ((0, 1), [0])):
             (one,) = versions(*(header(1, index, count=3) for index in kept))
             self.assertFalse(one.whole)
             self.assertEqual(sorted(one.runs), runs)
 
     def test_end_unknown(self) -> None:
-        """Where no chunk says how many there are, only a short last one shows the end."""
+        """If no header gives the chunk count, only a short last chunk marks the end of the file."""
         for length, whole in ((CHUNK, False), (CHUNK - 1, True), (BLOCK_BYTES, True)):
             (one,) = versions(header(1, 0), header(1, 1, length=length))
             self.assertEqual(one.whole, whole, length)
 
     def test_older_release(self) -> None:
-        """Headers without the newer fields are read; whole is only what shows it."""
+        """Headers without the newer fields are accepted; a version is complete only if the chunks
+        prove it.
+        """
 
         def bare(index: int, length: int) -> ChunkHeader:
             full = header(1, index, length=length)
@@ -101,15 +105,17 @@ class Versions(SynchronousTestCase):
         (one,) = versions(bare(0, CHUNK))
         self.assertFalse(one.whole)
 
-    def test_tries(self) -> None:
-        """Of several tries at a chunk the last counts."""
+    def test_retried_write(self) -> None:
+        """If a chunk was written several times, the last attempt is used."""
         (one,) = versions(
             header(1, 0, number=900, count=1), header(1, 0, number=901), header(1, 0, number=7)
         )
         self.assertEqual(one.runs[0][0].id, unique_id(SESSION, 901))
 
     def test_appended(self) -> None:
-        """An append has the chunks that it kept, through any number of appends before it."""
+        """An appended version includes the chunks that it inherited through any number of earlier
+        appends.
+        """
         first = [header(1, index, count=3, length=CHUNK if index < 2 else 5) for index in range(3)]
         second = [header(2, 2, base=1, inherited=2), header(2, 3, base=1, inherited=2, length=5)]
         third = header(3, 3, base=2, inherited=3, length=6)
@@ -121,10 +127,12 @@ class Versions(SynchronousTestCase):
         self.assertFalse(alone.whole)
 
     def test_appended_and_nothing_left_between(self) -> None:
-        """Each append wrote the short last chunk anew, and what had it before was collected."""
-        first = [header(1, index, count=3) for index in range(2)]  # numbers 101 and 102
-        second = [header(2, 2, inherited=2, after=102, count=4)]  # 203; its short one is gone
-        fourth = [header(4, 3, inherited=3, after=203, length=6, count=4)]  # nothing left of 3
+        """An appended version is complete even though the short last chunks of earlier versions
+        were rewritten and garbage collected.
+        """
+        first = [header(1, index, count=3) for index in range(2)]  # chunks 101 and 102
+        second = [header(2, 2, inherited=2, after=102, count=4)]  # chunk 203; the short one is gone
+        fourth = [header(4, 3, inherited=3, after=203, length=6, count=4)]  # version 3 is gone
         whole = {one.content_id: one for one in versions(*first, *second, *fourth)}
         last = whole[ContentId(unique_id(SESSION, 4))]
         self.assertTrue(last.whole)
@@ -132,7 +140,7 @@ class Versions(SynchronousTestCase):
         self.assertEqual([one.id for one in last.runs[0]], [unique_id(SESSION, n) for n in numbers])
 
     def test_nothing_of_a_base_beyond_what_was_kept(self) -> None:
-        """A chunk of a base that the append did not keep is never taken for one of its own."""
+        """A chunk of the base version that the append did not keep is never included."""
         base = [header(1, index, count=3) for index in range(3)]
         two = versions(*base, header(2, 2, base=1, inherited=1, length=5))[1]
         self.assertFalse(two.whole)
@@ -140,8 +148,9 @@ class Versions(SynchronousTestCase):
         self.assertEqual(two.runs[2][0].length, 5)
 
     def test_changed_in_the_middle(self) -> None:
-        """A version that was changed has its own chunks and those that it tells of; so has one that
-        was appended to it, and neither ever has one from before the change."""
+        """A version edited in the middle, and a later append to it, consist of their own chunks and
+        those listed as kept, never of a chunk that the edit replaced.
+        """
         first = [header(1, index, count=4, length=CHUNK if index < 3 else 5) for index in range(4)]
         second = header(2, 0, count=4)
         second.origin.kept.extend([b"", *(one.chunk.id for one in first[1:])])
@@ -158,14 +167,14 @@ class Versions(SynchronousTestCase):
         self.assertEqual((without_second.whole, [*without_second.runs]), (False, [1]))
 
     def test_without_a_content(self) -> None:
-        """A chunk that says nothing of a file is let be."""
+        """A chunk whose header has no content id is ignored."""
         self.assertEqual(
             versions(ChunkHeader(chunk=header(1, 0).chunk, origin=ChunkOrigin(path="/f"))), []
         )
 
 
 class Parts(SynchronousTestCase):
-    """Appends that left the last chunk of a file where it was, and added parts."""
+    """Appends that added extents instead of rewriting the file's last chunk."""
 
     def setUp(self) -> None:
         self.old = header(1, 1, length=3 * BLOCK_BYTES + 5, count=2)
@@ -175,7 +184,9 @@ class Parts(SynchronousTestCase):
         self.second = second
 
     def part(self, content: int, length: int, *before: tuple[int, int]) -> ChunkHeader:
-        """Of the second chunk of a file; `before` has where parts end, and their numbers."""
+        """Return the header of an extent of a file's second chunk. `before` gives the end offset
+        and chunk number of each earlier extent.
+        """
         made = header(content, 1, length=length, count=2, inherited=1, after=101)
         start = 0
         for end, number in before:
@@ -186,7 +197,7 @@ class Parts(SynchronousTestCase):
         return made
 
     def test_whole(self) -> None:
-        """All that a chunk is made of is found, whatever versions it was written for."""
+        """All extents of a chunk are found, whichever versions they were written for."""
         whole = versions(header(1, 0), self.old, self.one, self.two)
         self.assertEqual([one.whole for one in whole], [True, True, True])
         chunk = whole[2].runs[0][1]
@@ -198,20 +209,22 @@ class Parts(SynchronousTestCase):
         self.assertEqual([part.chunk.id for part in chunk.parts], ids)
 
     def test_incomplete(self) -> None:
-        """Where a part is missing the version is not whole, and what there is of it is kept."""
+        """A version with a missing extent is incomplete, and its remaining data is kept."""
         (one,) = [one for one in versions(header(1, 0), self.old, self.two) if not one.whole]
         self.assertEqual([chunk.length for run in one.runs.values() for chunk in run], [CHUNK, 8])
 
-    def test_made_whole(self) -> None:
-        """Where it has been made one chunk since, that is taken."""
+    def test_merged(self) -> None:
+        """If the extents have been merged, the merged chunk is used."""
         again = header(
             3, 1, number=999, length=4 * BLOCK_BYTES + 8, count=2, inherited=1, after=101
         )
         found = versions(header(1, 0), self.old, self.one, self.two, again)[2]
         self.assertEqual((found.whole, found.runs[0][1].id), (True, unique_id(SESSION, 999)))
 
-    def test_parts_gone_since(self) -> None:
-        """An append that came while a chunk was being made whole names parts that are gone now."""
+    def test_append_during_merge(self) -> None:
+        """An append that raced with a merge is recovered although the extents that it names are
+        gone.
+        """
         length = 4 * BLOCK_BYTES + 9
         whole = header(2, 1, number=999, length=length, count=2, inherited=1, after=101)
         for start, number in ((0, 102), (3 * BLOCK_BYTES, 202)):
@@ -272,7 +285,9 @@ class Rebuilding(SynchronousTestCase):
         self.assertEqual(self.namespace.counts().bytes, size)
 
     def test_from_nothing(self) -> None:
-        """Whole files get their paths, with the folders above; the rest goes to /lost+found."""
+        """Complete files are restored at their paths, with parent folders; the rest goes to
+        /lost+found.
+        """
         initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, path="/a/b/f", count=2),
@@ -296,7 +311,9 @@ class Rebuilding(SynchronousTestCase):
         self.check_counts()
 
     def test_attributes(self) -> None:
-        """They are as its writer gave them, also after appends; what no head would take is left."""
+        """The writer's attributes are restored, also after appends; invalid attributes are
+        dropped.
+        """
         initialize_empty_state(self.database, "g")
         first, other = header(1, 0, number=3), header(5, 0, path="/g", count=1)
         first.origin.attributes.mode = 0o600
@@ -309,8 +326,8 @@ class Rebuilding(SynchronousTestCase):
         self.assertFalse(self.namespace.stat("/g").HasField("attributes"))
         self.assertEqual(self.namespace.registers().level, Level.ATTRIBUTES)
 
-    def test_in_parts(self) -> None:
-        """A file whose last chunk is made of parts comes back with them."""
+    def test_extents(self) -> None:
+        """A file whose last chunk consists of extents is restored with those extents."""
         initialize_empty_state(self.database, "g")
         parts = Parts()
         parts.setUp()
@@ -323,9 +340,10 @@ class Rebuilding(SynchronousTestCase):
         self.assertEqual(len(rebuilt.lost), 2)
         self.check_counts()
 
-    def test_made_whole_since_the_backup(self) -> None:
-        """Parts that the backup names, and that are gone as they were put together later, are found
-        in the chunk that was made of them."""
+    def test_merged_since_the_backup(self) -> None:
+        """Extents that the backup names but that were merged later are replaced by the merged
+        chunk.
+        """
         initialize_empty_state(self.database, "g")
         parts = Parts()
         parts.setUp()
@@ -342,7 +360,7 @@ class Rebuilding(SynchronousTestCase):
         self.check_counts()
 
     def test_newest_gets_the_path(self) -> None:
-        """Of two versions the newer has the path; the older is kept."""
+        """The newer of two versions gets the path, and the older is kept in /lost+found."""
         initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=1, length=1, written_ms=20),
@@ -353,8 +371,8 @@ class Rebuilding(SynchronousTestCase):
         self.assertEqual(rebuilt.found, 2)
         self.check_counts()
 
-    def test_in_the_way(self) -> None:
-        """A file whose folder is a file, or whose name a folder has, is kept in /lost+found."""
+    def test_path_conflict(self) -> None:
+        """A file goes to /lost+found if its parent is a file or its path is taken by a folder."""
         initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=1, path="/lost+found"),
@@ -370,7 +388,9 @@ class Rebuilding(SynchronousTestCase):
         self.check_counts()
 
     def test_on_a_backup(self) -> None:
-        """What the backup has stays; what it saw given up is left; what is newer is added."""
+        """Files in the backup are kept, uploads that it shows as abandoned are skipped, and newer
+        files are added.
+        """
         self.apply(
             create_grid=journal.CreateGrid(grid_id="g", lineage=1, founding=bytes(16)),
         )
@@ -395,8 +415,8 @@ class Rebuilding(SynchronousTestCase):
         self.assertEqual(list(self.listed("/lost+found").values()), [CHUNK + 3])
         self.check_counts()
 
-    def test_backup_of_a_publication_under_way(self) -> None:
-        """A long file that was being published when the backup was made is there from the disks."""
+    def test_backup_during_publication(self) -> None:
+        """A large file that was being published during the backup is recovered from its chunks."""
         self.apply(create_grid=journal.CreateGrid(grid_id="g", lineage=1, founding=bytes(16)))
         session = SessionId(self.apply(open_session=values.OpenSession()).session)
         chunks = [header(1, index, session=session, count=3, path="/long") for index in range(3)]
@@ -411,7 +431,7 @@ class Rebuilding(SynchronousTestCase):
         self.check_counts()
 
     def test_appended_and_incomplete(self) -> None:
-        """Versions that share chunks are each there, and each chunk counts once."""
+        """Versions that share chunks are all restored, and each chunk is counted once."""
         initialize_empty_state(self.database, "g")
         rebuilt = self.rebuild(
             header(1, 0, count=2, written_ms=1),

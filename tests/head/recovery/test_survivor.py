@@ -1,4 +1,4 @@
-"""What can be saved of a head whose log is damaged."""
+"""Tests for recovering the state of a head whose log is corrupt."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ APPLIED = 5
 
 class DamagedLogs(SynchronousTestCase):
     def short(self, driver: Driver, path: str) -> bytes:
-        """Make a file that has its path as its contents; the id of these."""
+        """Create an inline file whose data is its own path, and return its content id."""
         data, content_id = path.encode(), driver.new_id()
         more: dict[str, Any] = {
             "size": len(data),
@@ -41,9 +41,11 @@ class DamagedLogs(SynchronousTestCase):
     def saved(
         self, damaged_index: int, offset: int, segment_bytes: int = 1
     ) -> tuple[int, bytes | None]:
-        """Up to which entry, where a byte of the segment is damaged that begins with one, and has
-        no other unless it may be longer; and a short file that came with the last one that was
-        applied."""
+        """Corrupt one byte of the segment named `damaged_index`, then recover the head.
+
+        Each segment holds one entry unless `segment_bytes` allows more. Return the last recovered
+        index and the data of the inline file that the last applied entry created.
+        """
         disk, driver = SimulatedDisk(random.Random(1)), Driver()
         disk.make_folders("/head")
         driver.does(raise_level=journal.RaiseLevel(level=LATEST))
@@ -62,25 +64,32 @@ class DamagedLogs(SynchronousTestCase):
         with closing(disk.database(f"/head/{STATE}")) as database:
             return index, Namespace(database).data_of(short, 0)
 
-    def test_before_the_state_ends(self) -> None:
-        """The state has what was applied, and the log goes on from there."""
+    def test_damage_before_applied_index(self) -> None:
+        """Corruption in an entry that was already applied does not prevent replay of later
+        entries.
+        """
         for offset in (0, 40, 60):
             self.assertEqual(self.saved(2, offset), (ENTRIES, b"/short"))
 
     def test_in_a_long_segment(self) -> None:
-        """Most logs have few: what follows the damage in the same one is whole as well."""
+        """Entries after the corruption in the same segment are recovered, since most logs have few
+        segments.
+        """
         for offset in (0, 40, 60):
             self.assertEqual(self.saved(3, offset, 1 << 20), (ENTRIES, b"/short"))
 
-    def test_where_the_state_ends(self) -> None:
-        """Whether what follows belongs to it nobody can tell, but where its last entry is whole."""
+    def test_damage_at_applied_index(self) -> None:
+        """Later entries are replayed only if the last applied entry is intact, since otherwise they
+        cannot be matched to the state.
+        """
         self.assertEqual(self.saved(APPLIED, 0), (ENTRIES, b"/short"))
         for offset in (40, 60):
             self.assertEqual(self.saved(APPLIED, offset), (APPLIED, None))
 
-    def test_settled_later(self) -> None:
-        """A short file whose contents the log has lost is there all the same, where they were on
-        chunk servers by the end of it; so is its copy, and others are said to be missing."""
+    def test_flushed_later(self) -> None:
+        """An inline file or a copy whose data the log has lost is recovered if a later entry
+        flushed it to chunk servers. Other such files are reported as missing.
+        """
         disk, driver = SimulatedDisk(random.Random(1)), Driver()
         disk.make_folders("/head")
         driver.does(raise_level=journal.RaiseLevel(level=LATEST))
@@ -96,7 +105,7 @@ class DamagedLogs(SynchronousTestCase):
         kept = self.short(driver, "/kept")
         log = Journal.open(disk, f"/head/{LOG}", LogSizes(segment_bytes=1))
         first = applied - len(short)
-        together = [driver.log[first - 1 : applied - 1]]  # written at once
+        together = [driver.log[first - 1 : applied - 1]]  # written as one group
         for group in [[one] for one in driver.log[: first - 1]] + together:
             log.append([EncodedEntry.of(entry) for entry in group])
         for entry in driver.log[applied - 1 :]:
@@ -115,7 +124,7 @@ class DamagedLogs(SynchronousTestCase):
         self.assertEqual(registers.chunks, 4)
 
     def test_on_both_sides(self) -> None:
-        """Short files that still waited are found before the damage as well as behind it."""
+        """Unflushed inline data is recovered from both before and after the corruption."""
         disk, driver = SimulatedDisk(random.Random(1)), Driver()
         disk.make_folders("/head")
         driver.does(raise_level=journal.RaiseLevel(level=LATEST))
@@ -132,7 +141,7 @@ class DamagedLogs(SynchronousTestCase):
             found = [Namespace(database).data_of(one, 0) for one in short]
         self.assertEqual(found, [b"/before", None, b"/behind"])
 
-    def test_behind_it(self) -> None:
-        """What the log has before the damage is applied."""
+    def test_damage_after_applied_index(self) -> None:
+        """Entries up to the corruption are applied."""
         for offset in (0, 40, 60):
             self.assertEqual(self.saved(8, offset), (7, b"/short"))

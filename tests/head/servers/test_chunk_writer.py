@@ -1,4 +1,4 @@
-"""The head's chunk writer: placement, the write quorum and retries."""
+"""Tests for the head's chunk writer: placement, the write quorum and retries."""
 
 import random
 from itertools import count

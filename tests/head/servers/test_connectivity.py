@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.head.servers.connectivity`, beside those of a whole grid."""
+"""Unit tests for :mod:`filegrid.head.servers.connectivity`, which grid tests also cover."""
 
 from __future__ import annotations
 
@@ -16,7 +16,9 @@ from filegrid.protocol.wire.frame_pb2 import Hello
 
 class Joined(SynchronousTestCase):
     def test_joined(self) -> None:
-        """A head lacks the live servers that say so; those of earlier releases say nothing."""
+        """A live server counts as not joined to a head only if it reports so; servers of earlier
+        releases report nothing.
+        """
         head = JoinedHead(name="head-2", boot_count=7)
         before = JoinedHead(name="head-2", boot_count=6)
         link: Any = SimpleNamespace(peer=SimpleNamespace(name="head-2"), peer_hello=Hello())
@@ -26,7 +28,7 @@ class Joined(SynchronousTestCase):
             ([[]], (1, 1)),
             ([[head], [head]], (2, 2)),
             ([[before], [head]], (1, 2)),
-            ([[before], [], []], (2, 3)),  # it is not down for one of three
+            ([[before], [], []], (2, 3)),  # missing one of three is not down
         ):
             roster: Any = MagicMock()
             roster.__iter__.return_value = [

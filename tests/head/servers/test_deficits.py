@@ -1,4 +1,4 @@
-"""What lacks replicas, and what of it a server has that is to leave."""
+"""Tests for tracking under-replicated chunks and the backlog of draining servers."""
 
 from __future__ import annotations
 
@@ -19,15 +19,17 @@ def deficit(number: int, *holders: str, leaving: tuple[str, ...], replication: i
 
 
 class Leaving(SynchronousTestCase):
-    def test_held(self) -> None:
-        """It is right whatever becomes of a chunk: other holders, another urgency, or enough."""
+    def test_drain_backlog(self) -> None:
+        """The drain backlog stays correct when a chunk changes holders or urgency, or is
+        repaired.
+        """
         known = Deficits()
         known.put(deficit(1, "a", leaving=("b", "c")))
         known.put(deficit(2, "a", leaving=("b",), replication=5))
         self.assertEqual(
             (known.held("b"), known.held("c")), (DrainBacklog(2, 20, 5), DrainBacklog(1, 10, 3))
         )
-        known.put(deficit(1, "a", "c", leaving=("b",)))  # as urgent as before
+        known.put(deficit(1, "a", "c", leaving=("b",)))  # same urgency as before
         self.assertEqual(
             (known.held("b"), known.held("c")), (DrainBacklog(2, 20, 5), DrainBacklog(0, 0, 0))
         )

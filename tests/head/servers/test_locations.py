@@ -1,4 +1,4 @@
-"""Where replicas are, as chunk servers report them."""
+"""Tests for the replica locations that chunk servers report."""
 
 from __future__ import annotations
 
@@ -20,8 +20,9 @@ class Replicas(unittest.SynchronousTestCase):
         self.longer = self.chunk._replace(length=self.chunk.length + 1)
 
     def test_mismatch(self) -> None:
-        """Only what has the manifest's length and digest is a replica (R15); each server's own
-        report decides, whoever came first."""
+        """A reported chunk is a replica only if its length and digest match the manifest (R15),
+        regardless of which server reported first.
+        """
         self.locations.add("chunk-1", [self.other])
         self.locations.add("chunk-2", [self.chunk])
         self.locations.add("chunk-3", [self.longer])
@@ -32,9 +33,10 @@ class Replicas(unittest.SynchronousTestCase):
         self.assertEqual(self.locations.reporters(self.chunk.id), everybody)
         self.assertEqual(self.locations.holders(chunk(1, 2)), [])
 
-    def test_together(self) -> None:
-        """Asked for many at once, each has the holders that it has alone; also where a server has
-        something else under one of the ids."""
+    def test_batch_lookup(self) -> None:
+        """A batch lookup finds the same holders as single lookups, even if a server has different
+        data under one of the ids.
+        """
         chunks = [chunk(1, number) for number in range(6)]
         for name in ("chunk-1", "chunk-2"):
             self.locations.add(name, chunks[:5])
@@ -46,8 +48,8 @@ class Replicas(unittest.SynchronousTestCase):
         found = {one: names for ids, names in self.locations.runs(chunks) for one in ids if names}
         self.assertEqual(found, expected)
 
-    def test_made_anew(self) -> None:
-        """What a server reports last is what it has."""
+    def test_latest_report_wins(self) -> None:
+        """A server's latest report of a chunk replaces its earlier ones."""
         for name in ("chunk-1", "chunk-2"):
             self.locations.add(name, [self.other])
             self.locations.add(name, [self.chunk])
@@ -70,7 +72,7 @@ class Reports(unittest.SynchronousTestCase):
         return every_page(partial(self.locations.of_server, name))
 
     def report(self, after: bytes, last: bytes | None, chunks: Sequence[Chunk]) -> list[int]:
-        """A page comes; returns the numbers of what was forgotten with it."""
+        """Deliver one page of a report, and return the numbers of the chunks that it removed."""
         self.locations.add_page("chunk-1", chunks)
         named = {one.id for one in chunks}
         forgotten: list[int] = []
@@ -81,8 +83,9 @@ class Reports(unittest.SynchronousTestCase):
         return forgotten
 
     def test_stale(self) -> None:
-        """What a report does not name is forgotten, with the page that would have named it; what
-        came meanwhile stays, and so does what other servers hold."""
+        """Each page of a report removes the chunks in its range that it omits. Chunks added during
+        the report, and other servers' chunks, are kept.
+        """
         chunks = self.chunks
         told = self.locations.begin_report("chunk-1")
         self.assertEqual(self.report(b"", chunks[3].id, [chunks[0], chunks[3]]), [1, 2])
@@ -93,15 +96,15 @@ class Reports(unittest.SynchronousTestCase):
         self.assertEqual(self.held("chunk-1"), left)
         self.assertEqual(len(self.held("chunk-2")), 8)
 
-    def test_begun_anew(self) -> None:
-        """A report that was broken off spares nothing of what comes before the next."""
+    def test_restarted_report(self) -> None:
+        """A chunk added during an interrupted report is removed if the next report omits it."""
         self.locations.begin_report("chunk-1")
         self.locations.add("chunk-1", [self.chunks[9]])
         self.locations.begin_report("chunk-1")
         self.assertEqual(self.report(b"", None, self.chunks[:8]), [9])
 
-    def test_nothing(self) -> None:
-        """A server that has nothing any more."""
+    def test_empty_report(self) -> None:
+        """An empty report removes all of the server's replicas."""
         self.locations.begin_report("chunk-1")
         self.assertEqual(self.report(b"", None, []), list(range(8)))
         self.assertEqual(self.held("chunk-1"), [])

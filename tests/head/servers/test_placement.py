@@ -1,4 +1,4 @@
-"""The laws of placement, whatever the servers."""
+"""Tests for the invariants of replica placement."""
 
 from __future__ import annotations
 
@@ -52,10 +52,12 @@ def choose(
 class Laws(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(servers(), st.integers(1, 5), st.integers(), st.integers(0, 3), st.integers(0, 3))
-    def test_laws(
+    def test_invariants(
         self, candidates: list[Candidate], count: int, seed: int, held: int, excluded: int
     ) -> None:
-        """No server twice, none that holds a replica, was excluded or is full; racks are spread."""
+        """Placement spreads over racks and never picks a server twice, or one that is a holder,
+        excluded or full.
+        """
         holders = tuple(one.name for one in candidates[:held])
         exclude = tuple(one.name for one in candidates[held : held + excluded])
         chosen = choose(candidates, count, seed, holders, exclude)
@@ -79,7 +81,7 @@ class Laws(SynchronousTestCase):
             self.assertGreaterEqual(len(used), min(2, len(reachable)))
 
     def test_same_seed_same_choice(self) -> None:
-        """The choice is a function of what is seen and of the random numbers given."""
+        """Placement depends only on the candidates and the random seed."""
         candidates = [
             Candidate(name=f"c{n}", rack=f"r{n % 3}", capacity_bytes=GIB, free_bytes=GIB)
             for n in range(9)
@@ -94,10 +96,10 @@ class Laws(SynchronousTestCase):
         ]
         chosen = Counter(choose(candidates, 1, seed)[0].name for seed in range(1000))
         self.assertGreater(chosen["large"], 2 * chosen["small"])
-        self.assertGreater(chosen["small"], 150)  # the large one is not stormed
+        self.assertGreater(chosen["small"], 150)  # the large server is not flooded
 
     def test_racks_are_even(self) -> None:
-        """Three replicas over three racks are one in each."""
+        """With three racks, each of three replicas goes to a different rack."""
         candidates = [
             Candidate(name=f"c{n}", rack=f"r{n % 3}", capacity_bytes=GIB, free_bytes=GIB)
             for n in range(9)
@@ -108,7 +110,7 @@ class Laws(SynchronousTestCase):
 
 class Along(SynchronousTestCase):
     def test_shortest_way(self) -> None:
-        """A pipeline begins near the writer, and goes to another town once."""
+        """A pipeline starts near the writer and crosses to another site only once."""
         racks = {"a": "x/1", "b": "y/1", "c": "x/2", "d": "y/2", "e": "x/1"}
         chosen = [
             Candidate(name=name, rack=rack, capacity_bytes=1, free_bytes=1)

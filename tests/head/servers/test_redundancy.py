@@ -25,8 +25,9 @@ class OneServer(NamespaceTestCase):
         self.redundancy.begin()
 
     def test_scanned_while_appended(self) -> None:
-        """All chunks of a file that wants more replicas are looked at, also where that goes on in
-        another version of it."""
+        """A scan of an under-replicated file covers all its chunks, even if an append replaces the
+        version during the scan.
+        """
         before = [self.grid.new_chunk() for _ in range(100)]
         self.locations.add("a", before)
         node = self.grid.put("/log", *before).node
@@ -45,12 +46,14 @@ class OneServer(NamespaceTestCase):
             pass
         self.assertEqual(len(self.redundancy.deficits), len(before))
 
-    def test_whole(self) -> None:
-        """Of what was just published, the namespace is asked only for what is not plainly whole."""
+    def test_published_chunks(self) -> None:
+        """Newly published chunks are looked up in the namespace only if they are not evidently
+        fully replicated.
+        """
         chunks = [self.grid.new_chunk() for _ in range(5)]
         ids = [one.id for one in chunks]
         self.locations.add("a", [one for one in chunks if one is not chunks[2]])
-        self.grid.put("/a", *chunks)  # it wants three replicas, of which we say nothing here
+        self.grid.put("/a", *chunks)  # the file wants three replicas; the tracker is given one
         self.redundancy.published(ids, [one.to_wire() for one in chunks[:4]], Replicated(1))
         self.redundancy.evaluate()
         self.assertEqual([*self.redundancy.deficits], [])
@@ -58,9 +61,10 @@ class OneServer(NamespaceTestCase):
         self.redundancy.evaluate()
         self.assertEqual({*self.redundancy.deficits}, {ids[2], ids[4]})
 
-    def test_unknown(self) -> None:
-        """Nothing is missing before all servers have told what they hold; and what was, when this
-        head led before, is looked at first (R18)."""
+    def test_waits_for_reports(self) -> None:
+        """No chunk is marked under-replicated before all servers have reported, and deficits from
+        this head's previous term are rechecked first (R18).
+        """
         chunks = [self.grid.new_chunk() for _ in range(2)]
         self.grid.put("/a", *chunks, replication=1)
         self.redundancy.touch([chunks[0].id])
@@ -74,15 +78,16 @@ class OneServer(NamespaceTestCase):
         self.assertEqual([*self.redundancy.deficits], [chunks[1].id])
 
     def test_grace_of_removed(self) -> None:
-        """It is counted from the removal, however long the upload took: whoever opened the file in
-        between may be reading (R19)."""
+        """A chunk's grace period starts at its removal, however long the upload took, because a
+        client that opened the file may still be reading (R19).
+        """
         chunks = [self.grid.new_chunk() for _ in range(3)]
         self.locations.add("a", chunks)
         ids = [one.id for one in chunks]
         self.redundancy.touch(ids)
         self.redundancy.evaluate()
         self.assertEqual([*self.redundancy.unpublished], ids)
-        self.now = 4000.0  # published and removed since the last look
+        self.now = 4000.0  # published and removed since the last scan
         self.grid.put("/a", chunks[0])
         self.grid.remove("/a", now=True)
         self.redundancy.touch(self.grid.purge().released)

@@ -1,4 +1,4 @@
-"""Restraint: when repair waits, for how long, and what ends it."""
+"""Tests for the repair delay: when it starts, how long it lasts, and what ends it."""
 
 from __future__ import annotations
 
@@ -20,32 +20,35 @@ class Restraints(SynchronousTestCase):
         return self.repair_delay.seconds_left(now)
 
     def test_one(self) -> None:
-        """One server that dies is repaired at once, though it be the only one of its rack, or
-        half of all."""
+        """The death of one server never delays repair, even if it is a whole rack or half the
+        grid.
+        """
         self.assertEqual(self.die(0.0, "c0"), 0)
         self.assertEqual(self.die(100.0, "a", racks={"a": "r1", "b": "r2"}), 0)
 
     def test_third(self) -> None:
-        """A third of all is not yet too many; more is."""
+        """Repair is delayed when more than a third of the servers die."""
         self.assertEqual(self.die(0.0, "c0", "c1", "c2"), 0)
         self.assertEqual(self.die(1.0, "c3"), 15)
         self.assertEqual(self.repair_delay.vanished, ["c0", "c1", "c2", "c3"])
 
     def test_rack(self) -> None:
-        """A whole rack is too many, however few its servers are."""
+        """Repair is delayed when a whole rack dies, even a small one."""
         racks = {**RACKS, "d1": "r9", "d2": "r9"}
         self.assertEqual(self.die(0.0, "d1", racks=racks), 0)
         self.assertEqual(self.die(0.5, "d2", racks=racks), 15)
 
     def test_one_after_another(self) -> None:
-        """Servers that die apart have each its own cause: nothing is held back."""
+        """Deaths that are far apart in time are independent and do not delay repair."""
         racks = {f"c{number}": "r" for number in range(5)}
         self.assertEqual(self.die(0.0, "c0", racks=racks), 0)
         del racks["c0"]
         self.assertEqual(self.die(WINDOW_SECONDS + 1, "c1", racks=racks), 0)
 
     def test_ends(self) -> None:
-        """It ends by itself, when one of them returns, and when a person says so."""
+        """The delay ends when it expires, when a dead server returns, or when the operator ends
+        it.
+        """
         self.assertEqual(self.die(0.0, "c0", "c1", "c2", "c3"), 15)
         self.assertEqual(self.repair_delay.seconds_left(5.0), 10)
         self.assertEqual(self.repair_delay.seconds_left(15.0), 0)
@@ -65,7 +68,9 @@ class Restraints(SynchronousTestCase):
         )
     )
     def test_bounded(self, deaths: list[tuple[int, str]]) -> None:
-        """Whatever dies when, nothing is held back for longer than the time after the last."""
+        """For any sequence of deaths, repair resumes within the configured delay after the last
+        one.
+        """
         self.repair_delay, now = RepairDelay(15.0), 0.0
         for seconds, name in deaths:
             now += seconds

@@ -1,4 +1,4 @@
-"""The table of replicas, beside a dictionary."""
+"""Tests that compare the replica table with a dictionary."""
 
 from __future__ import annotations
 
@@ -32,8 +32,9 @@ class Table(unittest.SynchronousTestCase):
     @given(st.lists(st.tuples(st.booleans(), ids, servers), max_size=80), ids)
     @settings(deadline=None)
     def test_as_dictionary(self, changes: list[tuple[bool, ChunkId, int]], other: ChunkId) -> None:
-        """Whatever is added and removed, in whatever order; in blocks of four rows, of which two
-        are looked at in one turn."""
+        """The table matches a dictionary after any sequence of additions and removals, with four
+        rows per block and two blocks per scan step.
+        """
         table = ReplicaTable()
         rows: dict[ChunkId, tuple[bytes, set[int]]] = {}
         with (
@@ -42,7 +43,7 @@ class Table(unittest.SynchronousTestCase):
         ):
             for number, (is_added, chunk_id, server) in enumerate(changes):
                 if is_added:
-                    # Marks may look like codes.
+                    # A fingerprint may contain bytes that look like server codes.
                     mark = bytes([1, 128, number % 4, 2, 172, number % 256])
                     row = rows.setdefault(chunk_id, (mark, set()))
                     row[1].add(server)
@@ -71,8 +72,7 @@ class Table(unittest.SynchronousTestCase):
     @given(st.lists(st.tuples(servers, st.sets(ids, max_size=12)), max_size=12))
     @settings(deadline=None)
     def test_pages(self, pages: list[tuple[int, set[ChunkId]]]) -> None:
-        """Rows that come many at a time are as if they had come one by one, and so are those that
-        are asked for many at a time."""
+        """Batch additions and lookups give the same results as single ones."""
         together, singly = ReplicaTable(), ReplicaTable()
         with mock.patch.object(replica_table, "MAX_ROWS", 4):
             for number, (server, page) in enumerate(pages):
@@ -95,7 +95,9 @@ class Table(unittest.SynchronousTestCase):
             self.assertEqual(found, expected)
 
     def test_runs(self) -> None:
-        """Neighbours with the same servers are found together, across blocks as well."""
+        """Adjacent rows with the same servers are returned as a run, with a lookup spanning several
+        blocks.
+        """
         table = ReplicaTable()
         rows = [
             (ChunkId(unique_id(SessionId(1), number)), bytes([number % 256] * FINGERPRINT_BYTES))
@@ -116,7 +118,9 @@ class Table(unittest.SynchronousTestCase):
         )
 
     def test_large(self) -> None:
-        """Whole blocks: of rows that come in order from several sessions at once, and in none."""
+        """The table stays correct with full-size blocks, for rows added in order by several
+        sessions and at random.
+        """
         rng = random.Random(1)
         table = ReplicaTable()
         rows: dict[ChunkId, set[int]] = {}

@@ -27,7 +27,9 @@ class Order(SynchronousTestCase):
         self.assertEqual(pages.count([b"full"]), 2)
 
     def test_repeated_scan_is_queued_once(self):
-        """A scan that has started has passed some chunks, so one more must follow it."""
+        """A repeated request queues exactly one more scan, since the running scan has already
+        passed some chunks.
+        """
         scans, ids = Scans(), list(range(SCAN_PAGE + 1))
         scans.add(Priority.PARTIAL, lambda: (ids, True), "a")
         self.assertEqual(scans.next_page(), ids[:-1])

@@ -1,4 +1,4 @@
-"""Suspicion: who is believed, what is enough, and how a server comes back."""
+"""Tests for when failure reports make a chunk server suspect, and how it recovers."""
 
 from __future__ import annotations
 
@@ -25,7 +25,9 @@ class Judging(SynchronousTestCase):
         return self.suspicion.judge(now, SERVERS)[0]
 
     def test_two_reporters(self) -> None:
-        """One report is not enough, two of different reporters are; the reason names them."""
+        """A server becomes suspect after reports from two different reporters, which the reason
+        names.
+        """
         self.suspicion.report("a", "ann", "no answer within 5 s", 0.0)
         self.assertEqual(self.found(0.1), [])
         self.suspicion.report("a", "bob", "no answer within 5 s", 0.2)
@@ -37,8 +39,9 @@ class Judging(SynchronousTestCase):
         self.assertEqual(self.suspicion.reason("b"), "")
 
     def test_one_reporter(self) -> None:
-        """One reporter is never enough, as he may be the one who has a problem; and each counts
-        once, however often he reports."""
+        """Any number of reports from one reporter is not enough, since the reporter may be at
+        fault.
+        """
         for number in range(9):
             self.suspicion.report("a", "ann", "failed", number * MIN_REPORT_INTERVAL_SECONDS)
         self.assertEqual(self.found(9 * MIN_REPORT_INTERVAL_SECONDS), [])
@@ -46,13 +49,13 @@ class Judging(SynchronousTestCase):
         self.assertEqual(self.found(9 * MIN_REPORT_INTERVAL_SECONDS), ["a"])
 
     def test_old_reports(self) -> None:
-        """What lies far apart is chance."""
+        """Reports that are far apart in time do not add up."""
         self.suspicion.report("a", "ann", "failed", 0.0)
         self.suspicion.report("a", "bob", "failed", WINDOW_SECONDS + 1)
         self.assertEqual(self.found(WINDOW_SECONDS + 1), [])
 
-    def test_bad_rollback(self) -> None:
-        """Who reports more than half of all servers has a problem of its own."""
+    def test_faulty_reporter(self) -> None:
+        """A reporter that blames more than half of the servers is ignored."""
         for name in SERVERS[:3]:
             self.suspicion.report(name, "ann", "failed", 0.0)
             self.suspicion.report(name, "ann", "failed", 5.0)
@@ -62,7 +65,7 @@ class Judging(SynchronousTestCase):
         self.assertEqual(self.found(5.0), ["a"])
 
     def test_comes_back(self) -> None:
-        """After a time without reports it is trusted again; the next time that takes longer."""
+        """A server is trusted again after a period without reports, which doubles each time."""
         now, holds = 0.0, []
         for _ in range(3):
             self.suspicion.report("a", "ann", "failed", now)
@@ -75,7 +78,7 @@ class Judging(SynchronousTestCase):
         self.assertEqual(holds, [FIRST_HOLD_SECONDS * factor for factor in (1, 2, 4)])
 
     def test_damage(self) -> None:
-        """A server that finds much damage in its chunks is suspect; one damaged chunk is age."""
+        """A server that finds many corrupt chunks becomes suspect; a few are normal wear."""
         self.suspicion.damaged("a", DAMAGED_CHUNKS - 1, 0.0)
         self.assertEqual(self.found(0.0), [])
         self.suspicion.damaged("a", 1, 100.0)
@@ -90,8 +93,8 @@ class Judging(SynchronousTestCase):
             )
         )
     )
-    def test_never_most(self, events: list[tuple[str, str, float, bool]]) -> None:
-        """Whatever is reported, no more than half are suspect, and in the end nobody is."""
+    def test_at_most_half_are_suspect(self, events: list[tuple[str, str, float, bool]]) -> None:
+        """For any reports, at most half of the servers are suspect, and all eventually recover."""
         suspicion, now = Suspicion(), 0.0
         for name, reporter, pause, damage in events:
             now += pause

@@ -1,4 +1,4 @@
-"""What owners say of their files, in the namespace: modes, times, links, types, metadata."""
+"""Tests for file attributes in the namespace: modes, times, links, content types and metadata."""
 
 from __future__ import annotations
 
@@ -41,7 +41,9 @@ class AttributesCase(NamespaceTestCase):
 
 class Keeping(AttributesCase):
     def test_kept(self) -> None:
-        """A file and a folder keep what was said of them, wherever they go; others have nothing."""
+        """Files and folders keep their attributes through rename, trash and restore; implicitly
+        created parents have none.
+        """
         outcome = self.grid.put("/f", self.grid.new_chunk(), attributes=ALL)
         self.assertEqual(outcome.node, self.grid.namespace.stat("/f"))
         folder = MakeFolder(path="/d/e", parents=True, attributes=Attributes(mode=0o700))
@@ -58,8 +60,9 @@ class Keeping(AttributesCase):
         self.assertEqual(listed, self.grid.namespace.stat("/d/e/f"))
 
     def test_of_a_later_release(self) -> None:
-        """What only a later release knows is not kept: its own heads leave it out as long as there
-        are others, and the states would differ."""
+        """Unknown fields from a newer release are dropped. Newer heads also drop them while older
+        heads exist, so keeping them would make the states diverge.
+        """
         unknown = Attributes.FromString(ALL.SerializeToString() + b"\xa2\x06\x01x")
         self.assertNotEqual(unknown.SerializeToString(), ALL.SerializeToString())
         self.grid.put("/f", attributes=unknown)
@@ -69,8 +72,8 @@ class Keeping(AttributesCase):
         for one in (self.of("/f"), self.of("/g"), self.of("/d"), made.node.attributes):
             self.assertEqual(one.ByteSize(), ALL.ByteSize())
 
-    def test_gone(self) -> None:
-        """Nothing is left of them once the file is gone for good."""
+    def test_purged(self) -> None:
+        """Purging a file deletes its attributes."""
         self.grid.put("/f", attributes=ALL)
         self.grid.remove("/f", now=True)
         self.grid.purge()
@@ -78,7 +81,9 @@ class Keeping(AttributesCase):
         self.assertEqual(count, 0)
 
     def test_new_version(self) -> None:
-        """A new version is for the same eyes; one that continues a file is of the same type."""
+        """A new version keeps the mode; one based on the old version also keeps the content type
+        and metadata.
+        """
         first = self.grid.put("/f", self.grid.new_chunk(), attributes=ALL).node
         self.grid.put("/f", self.grid.new_chunk(), base_version=first.version)
         continued = Attributes(mode=0o600, content_type="text/plain", metadata=ALL.metadata)
@@ -89,7 +94,7 @@ class Keeping(AttributesCase):
         self.assertEqual(self.of("/f"), Attributes(mode=0o644, content_type="a/b"))
 
     def test_set(self) -> None:
-        """They can be changed alone; the contents, and the time when they came, stay."""
+        """Setting attributes leaves the contents and their modification time unchanged."""
         before = self.grid.put("/f", self.grid.new_chunk(), attributes=ALL).node
         self.grid.now_ms += 1000
         self.refused(self.set("/f", ALL, base_version=before.version - 1), VersionConflict, "/f")
@@ -104,8 +109,8 @@ class Keeping(AttributesCase):
         self.assertEqual(self.of("/d").mode, 0o750)
         self.refused(self.set("/no", ALL), NoSuchPath, "/no")
 
-    def test_together(self) -> None:
-        """Changes of one group that meet at the same file come to what they come to one by one."""
+    def test_batch(self) -> None:
+        """Changes to the same file give the same result in one batch as one at a time."""
         self.grid.once(make_folder=MakeFolder(path="/d", attributes=Attributes(mode=0o700)))
         self.grid.put("/d/f", self.grid.new_chunk(), attributes=ALL)
         self.set("/d/f", Attributes(mode=0o640))
@@ -126,7 +131,7 @@ class Keeping(AttributesCase):
         self.assertFalse(self.grid.namespace.stat("/e/f").HasField("attributes"))
 
     def test_refused(self) -> None:
-        """What could not be given to others is refused, and nothing is changed."""
+        """Invalid attributes are rejected, and nothing is changed."""
         for wrong in (
             Attributes(mode=0o4755),
             Attributes(content_type="a\nb"),
@@ -147,7 +152,7 @@ class Keeping(AttributesCase):
         self.grid.put("/f", attributes=Attributes(metadata={"a": "x" * 8191}))
 
     def test_pages(self) -> None:
-        """A page of a listing ends early where attributes are long: it has to fit into a frame."""
+        """A listing page ends early if attributes are large, so that it fits in a frame."""
         self.patch(view, "ATTRIBUTE_BYTES", 20_000)
         for name in "abc":
             self.grid.put(f"/{name}", attributes=Attributes(metadata={"a": "x" * 8000}))
@@ -157,7 +162,9 @@ class Keeping(AttributesCase):
 
 class Early(NamespaceTestCase):
     def test_left_out(self) -> None:
-        """While a head may not know them, no head keeps any: an old leader passes them on."""
+        """Attributes are dropped until every head supports them, since an old leader passes them
+        through.
+        """
         self.grid.put("/f", attributes=ALL)
         self.grid.once(make_folder=MakeFolder(path="/d", attributes=ALL))
         for path in ("/f", "/d"):
@@ -169,7 +176,9 @@ class Links(AttributesCase):
         return self.grid.namespace.opened(path).path
 
     def test_followed(self) -> None:
-        """Whoever reads gets what links lead to, on the way as well; who looks sees the link."""
+        """Opening a path follows symbolic links in any component, while stat returns the link
+        itself.
+        """
         self.grid.make("/d/v2", parents=True)
         self.grid.put("/d/v2/f", self.grid.new_chunk())
         self.link("/d/current", "v2")
@@ -181,8 +190,8 @@ class Links(AttributesCase):
         self.assertEqual(self.of("/link").link, b"d/current/again")
         self.assertEqual(self.read("/d/v2/f"), "/d/v2/f")
 
-    def test_far_down(self) -> None:
-        """Each folder on the way is looked at a few times, and not once for each below it."""
+    def test_deep_path(self) -> None:
+        """The number of queries to resolve a link is linear in its depth, not quadratic."""
         deep = "/d" * 200
         self.grid.make(deep, parents=True)
         self.grid.put(f"{deep}/f", self.grid.new_chunk())
@@ -193,8 +202,10 @@ class Links(AttributesCase):
         self.grid.database.set_trace_callback(None)
         self.assertLess(len(statements), 1000)
 
-    def test_nowhere(self) -> None:
-        """A link out of the grid, to nothing, or to itself is an error that says so."""
+    def test_unresolvable(self) -> None:
+        """Opening a link that points outside the grid, to a missing path or to itself raises an
+        error.
+        """
         self.link("/out", "../etc/passwd")
         self.link("/absolute", "/out")
         self.link("/circle", "circle")
@@ -206,8 +217,10 @@ class Links(AttributesCase):
         self.assertIn("too many levels", caught.exception.what)
         self.assertRaises(NoSuchPath, self.read, "/no")
 
-    def test_stays_one(self) -> None:
-        """A link has no contents, and other attributes do not make one of a file."""
+    def test_kind_cannot_change(self) -> None:
+        """A link cannot have contents, and setting attributes cannot turn a file into a link or
+        back.
+        """
         as_link = Attributes(link=b"x")
         refused = self.grid.put("/f", self.grid.new_chunk(), attributes=as_link)
         self.refused(refused, InvalidRequest, "/f")

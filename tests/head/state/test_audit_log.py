@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.head.state.audit_log`: the same at every head, and bounded."""
+"""Tests that :mod:`filegrid.head.state.audit_log` is bounded and identical on every head."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Histories(NamespaceTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.grid.make("/before")
-        self.assertEqual(self.grid.namespace.last_change(), 0)  # an older head would not know it
+        self.assertEqual(self.grid.namespace.last_change(), 0)  # older heads have no audit log
         self.raise_level(self.grid)
 
     def raise_level(self, grid: Driver) -> None:
@@ -30,7 +30,7 @@ class Histories(NamespaceTestCase):
         return [one.kind for one in self.grid.namespace.changes_after(after, 1000)]
 
     def test_nothing_happened(self) -> None:
-        """What is refused, repeated, or changes nothing is not told."""
+        """Rejected, repeated and no-op commands are not recorded."""
         self.grid.make("/a")
         self.grid.make("/a")
         self.grid.make("/a", parents=True)
@@ -42,12 +42,14 @@ class Histories(NamespaceTestCase):
         self.assertEqual(self.kinds(), ["made", "set_policy"])
 
     def test_no_secrets(self) -> None:
-        """Of what operators do only what anybody may read is told, and by whom."""
+        """An operator's action is recorded with the operator's name and host, but without
+        secrets.
+        """
         secret = journal.BeginTicketPeriod(secret=b"open sesame")
         self.grid.does(begin_ticket_period=secret, asked_by=OPERATOR)
         standing = journal.SetStanding(servers=["c1", "c2"], standing=journal.STANDING_DRAINING)
         self.grid.does(set_standing=standing, asked_by=OPERATOR)
-        self.grid.does(set_standing=standing)  # by the head itself
+        self.grid.does(set_standing=standing)  # issued by the head itself
         found = self.grid.namespace.changes_after(1, 10)
         self.assertEqual(
             [(one.who, one.host, one.kind, one.text) for one in found],
@@ -58,15 +60,16 @@ class Histories(NamespaceTestCase):
         )
 
     def test_long(self) -> None:
-        """Who names very much at once is not told of at that length: it has to fit into a frame."""
+        """The text of a very large command is truncated so that it fits in a frame."""
         self.grid.once(empty_trash=wire.EmptyTrash(trash_ids=range(10_000)), asked_by=OPERATOR)
         [emptied] = self.grid.namespace.changes_after(1, 10)
         self.assertTrue(emptied.text.startswith("trash_ids=0,1,2,"), emptied.text)
         self.assertLess(len(emptied.text), 1100)
 
     def test_bounded(self) -> None:
-        """The oldest go, at the same change however many are applied at once; what is missing is
-        told."""
+        """The oldest records are trimmed at the same point for any batch size, and reading them
+        raises HistoryGone.
+        """
         self.patch(audit_log, "MAX_CHANGES", 20)
         self.patch(audit_log, "TRIM_BATCH", 5)
         for number in range(60):
@@ -88,7 +91,7 @@ class Histories(NamespaceTestCase):
             self.assertEqual(list(again.iterdump()), self.grid.dump())
 
     def test_bytes(self) -> None:
-        """Long paths count by their length."""
+        """The audit log is also bounded in bytes, so long paths fill it sooner."""
         self.patch(audit_log, "MAX_BYTES", 20_000)
         self.patch(audit_log, "TRIM_BATCH", 5)
         for number in range(40):
@@ -98,7 +101,7 @@ class Histories(NamespaceTestCase):
         self.assertGreater(size, 10_000)
 
     def test_other_head(self) -> None:
-        """A head that gets the whole state goes on in the same history."""
+        """A head that installs a snapshot continues the same audit log."""
         self.grid.make("/a")
         other = Driver()
         self.addCleanup(other.database.close)
@@ -109,8 +112,9 @@ class Histories(NamespaceTestCase):
         self.assertEqual([one.number for one in other.namespace.changes_after(0, 10)], [1, 2, 3])
 
     def test_new_lineage(self) -> None:
-        """After a restore nobody goes on from a change that it undid, though all that is left can
-        still be read."""
+        """After a restore, a reader cannot resume from a change that the restore undid, but can
+        read the remaining records.
+        """
         self.grid.make("/a")
         self.grid.namespace._registers.now.lineage = 2  # as `restore` does
         seen = self.grid.namespace.last_change()
@@ -124,7 +128,9 @@ class Histories(NamespaceTestCase):
         self.assertEqual(error.latest, last)
 
     def test_last_change(self) -> None:
-        """Each change asks for it, for those who wait: however long the history is, few steps."""
+        """Finding the last change takes few steps however long the log is, since every change does
+        so for watchers.
+        """
         rows = [(number, b"") for number in range(10, 1010)]
         self.grid.database.executemany("INSERT INTO changes VALUES (?, ?)", rows)
         steps: list[None] = []

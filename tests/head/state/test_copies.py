@@ -1,4 +1,4 @@
-"""Copies and conditions in the namespace."""
+"""Tests for copies and conditional changes in the namespace."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class CopiesCase(NamespaceTestCase):
 
 class Copies(CopiesCase):
     def test_attributes(self) -> None:
-        """They go along; a type and metadata that are said of the copy take the place of both."""
+        """A copy keeps the attributes. Giving it a content type or metadata replaces both."""
         self.grid.put("/f", self.grid.new_chunk(), attributes=SAID)
         self.assertEqual(self.grid.copy("/f", target="/g").node.attributes, SAID)
         said = Attributes(content_type="c/d")
@@ -38,14 +38,14 @@ class Copies(CopiesCase):
             self.refused(self.grid.copy("/f", target="/j", attributes=wrong), InvalidRequest, "/j")
 
     def test_links(self) -> None:
-        """What a link leads to is copied."""
+        """Copying a symbolic link copies its target."""
         self.grid.put("/f", self.grid.new_chunk())
         self.grid.put("/link", attributes=Attributes(link=b"f"))
         copied = self.grid.copy("/link", target="/g").node
         self.assertEqual((copied.size, copied.attributes.link), (CHUNK_BYTES, b""))
 
-    def test_folders_rules(self) -> None:
-        """Replication and quotas are those of the target."""
+    def test_target_folder_policy(self) -> None:
+        """A copy is subject to the replication and quota of the target folder."""
         self.grid.put("/f", self.grid.new_chunk(), replication=2)
         self.grid.make("/d")
         policy = wire.SetPolicy(path="/d", replication=4, quota_bytes=CHUNK_BYTES)
@@ -57,7 +57,7 @@ class Copies(CopiesCase):
         self.assertEqual(self.grid.copy("/f", target="/d/f", replace=True).node.replication, 4)
 
     def test_lengths(self) -> None:
-        """Only the last chunk of a file may have another length than the others."""
+        """In a concatenation, only the last chunk may differ in length from the others."""
         self.grid.put("/whole", self.grid.new_chunk(), self.grid.new_chunk())
         self.grid.put("/short", self.grid.new_chunk(5))
         self.grid.put("/blocks", self.grid.new_chunk(65536))
@@ -77,7 +77,7 @@ class Copies(CopiesCase):
         self.refused(again, InvalidRequest)
 
     def test_staged(self) -> None:
-        """An id under which chunks were announced is not one of a copy."""
+        """A copy cannot use a content id under which chunks have been staged."""
         self.grid.put("/f", self.grid.new_chunk())
         content_id = self.grid.new_id()
         staged = wire.StageChunks(content_id=content_id, chunks=[self.grid.new_chunk().to_wire()])
@@ -86,8 +86,8 @@ class Copies(CopiesCase):
         change = wire.CopyFile(target="/g", content_id=content_id, sources=[source])
         self.refused(self.grid.once(copy_file=change), InvalidRequest)
 
-    def test_source_goes(self) -> None:
-        """What is replaced and taken apart at the same time leaves a copy whole."""
+    def test_source_purged(self) -> None:
+        """A copy stays intact when its source is replaced and purged."""
         self.grid.put("/f", *(self.grid.new_chunk() for _ in range(4)))
         self.grid.remove("/f", now=True)
         self.grid.purge(2)
@@ -103,7 +103,9 @@ class Copies(CopiesCase):
 
 class Conditions(CopiesCase):
     def test_versions(self) -> None:
-        """What has another version by now, or is gone, stays as it is."""
+        """A conditional change fails without effect if the file has another version or does not
+        exist.
+        """
         seen = self.grid.put("/f").node.version
         now = self.grid.put("/f", replace=True).node.version
         self.grid.put("/g")
@@ -124,13 +126,15 @@ class Conditions(CopiesCase):
         )
 
     def test_type_is_not_kept(self) -> None:
-        """To replace what somebody has seen is not to continue it."""
+        """A conditional replacement does not inherit the content type or metadata."""
         seen = self.grid.put("/f", attributes=SAID).node.version
         replaced = self.grid.put("/f", if_version=seen).node
         self.assertEqual(replaced.attributes, Attributes(mode=0o600))
 
     def test_kinds(self) -> None:
-        """A condition does not make a file of a folder, and none is needed for nothing."""
+        """A version condition does not let a file replace a folder, and a file cannot be copied
+        onto itself.
+        """
         folder = self.grid.make("/d").node
         self.refused(self.grid.put("/d", if_version=folder.version), IsAFolder, "/d")
         self.grid.put("/f")

@@ -1,4 +1,6 @@
-"""A log and a state that do not fit together, and how the state comes onto the disk."""
+"""Tests for reconciling the log with the database at startup, and for writing the database to
+disk.
+"""
 
 from __future__ import annotations
 
@@ -21,11 +23,13 @@ from tests.head.entries import Driver
 
 
 class Interrupted(SynchronousTestCase):
-    """The marker says up to where a state was that was being taken in."""
+    """A snapshot installation was interrupted. A marker file holds the snapshot's last index."""
 
     def start(self, marker: bytes, log_epoch: int = 0) -> mock.Mock:
-        """With a state in which everything up to 900 was applied, the last of it in epoch 5, and a
-        log that ends at 700; or with one that has more, and there an entry of `log_epoch`."""
+        """Reconcile a state applied up to index 900, in epoch 5, with a log that ends at 700.
+
+        If `log_epoch` is given, the log is longer and its entry 900 has that epoch.
+        """
         disk = SimulatedDisk(random.Random(1))
         identity = Identity("g", Role.HEAD, "head-1")
         folder = DataFolder.open(
@@ -41,24 +45,24 @@ class Interrupted(SynchronousTestCase):
         reconcile_log(disk, folder, journal, state)
         return journal
 
-    def test_taken_in(self) -> None:
-        """The log goes on behind it."""
+    def test_snapshot_installed(self) -> None:
+        """The log restarts just after the installed snapshot."""
         self.start(b"900").begin_at.assert_called_once_with(901)
 
-    def test_below_entries_of_nobody(self) -> None:
-        """What the log has of a leader that lost was never committed, and goes."""
+    def test_entries_of_deposed_leader(self) -> None:
+        """Uncommitted entries from a deposed leader are discarded."""
         self.start(b"900", log_epoch=4).begin_at.assert_called_once_with(901)
         self.start(b"900", log_epoch=5).begin_at.assert_not_called()
 
     def test_lost(self) -> None:
-        """Without that the log has lost its end, whatever was tried before (R3)."""
+        """Without a matching marker, a log that ends before the state is corrupt (R3)."""
         for marker in (b"", b"500"):
             self.assertRaises(IntegrityError, self.start, marker)
 
 
 class LeftBehind(SynchronousTestCase):
     def test_removed(self) -> None:
-        """What a head had of states on their way when it ended takes no room for ever."""
+        """Temporary files left by snapshot transfers are removed at startup."""
         disk, rng = SimulatedDisk(random.Random(1)), random.Random(1)
         identity = Identity("g", Role.HEAD, "head-1")
         folder = DataFolder.open(disk, "/data", identity=identity, create=True, rng=rng)
@@ -73,8 +77,9 @@ class LeftBehind(SynchronousTestCase):
 
 class Quota(SynchronousTestCase):
     def test_explained(self) -> None:
-        """SQLite calls a full quota a disk I/O error; the head says what it is, and to remove
-        nothing."""
+        """SQLite reports an exceeded quota as a disk I/O error. The head names the quota and does
+        not advise removing the data directory.
+        """
         disk = SimulatedDisk(random.Random(1))
         identity = Identity("g", Role.HEAD, "head-1")
         folder = DataFolder.open(
@@ -82,9 +87,10 @@ class Quota(SynchronousTestCase):
         )
         found = as_corruption(sqlite3.OperationalError("disk I/O error"))
         assert found is not None
-        self.assertEqual(diagnose(disk, folder, found).what, found.what)  # it went by
+        self.assertEqual(diagnose(disk, folder, found).what, found.what)  # the error was transient
         disk.starved = True
-        self.assertEqual(diagnose(disk, folder, found).what, found.what)  # nobody can look
+        # the disk cannot be probed
+        self.assertEqual(diagnose(disk, folder, found).what, found.what)
         disk.starved = False
         disk.quota_bytes = 0
         self.assertIsInstance(diagnose(disk, folder, found), NoSpace)
@@ -93,7 +99,7 @@ class Quota(SynchronousTestCase):
             self.assertNotIn("folder", str(error))
 
     def test_full(self) -> None:
-        """Where the disk is full the head says so, which folder is on it, and what to do."""
+        """The error for a full disk names the data directory and the fix."""
         disk = SimulatedDisk(random.Random(1))
         identity = Identity("g", Role.HEAD, "head-1")
         rng = random.Random(1)
@@ -108,7 +114,7 @@ class Quota(SynchronousTestCase):
 
 
 class WrittenBack(SynchronousTestCase):
-    """SQLite's own log is moved into the database as the state changes."""
+    """SQLite's write-ahead log is checkpointed as the state changes."""
 
     def setUp(self) -> None:
         self.patch(namespace, "WRITE_BACK_ROWS", 100)
@@ -122,7 +128,7 @@ class WrittenBack(SynchronousTestCase):
                 self.driver.namespace.write_back()
 
     def test_survives(self) -> None:
-        """A loss of power takes no more than what came since."""
+        """A power loss loses only the changes since the last checkpoint."""
         self.fill(100)
         applied_index = self.driver.namespace.applied_index
         self.disk.crash()
@@ -130,7 +136,7 @@ class WrittenBack(SynchronousTestCase):
         self.assertGreater(left, applied_index - 50)
 
     def test_failed_sync(self) -> None:
-        """Where that cannot be synced it is told at once: the head ends (R16)."""
+        """A failed sync during a checkpoint raises at once, which stops the head (R16)."""
         self.disk.fail_next("datasync", errno.EIO)
         with self.assertRaises(sqlite3.OperationalError) as caught:
             self.fill(100)

@@ -1,4 +1,4 @@
-"""Tests for who may do what: grants, and what each change demands when it is applied."""
+"""Tests for access control: grants, and the permissions that each change requires."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.head.entries import NamespaceTestCase, publication
 
 
 class RightsCase(NamespaceTestCase):
-    """Folders /a/b/c and /z with a file in each; nobody has a right yet."""
+    """A namespace with folders /a/b/c and /z, a file in each folder, and no grants."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -39,7 +39,7 @@ class RightsCase(NamespaceTestCase):
         self.grid.does(raise_level=journal.RaiseLevel(level=5))
 
     def asks(self, who: str, **change: Any) -> journal.Outcome:
-        """Apply a change that somebody asked for: "" is a head, "operator" one."""
+        """Apply a change requested by `who`: "" means a head, and "operator" an operator."""
         if who:
             change["asked_by"] = journal.Asker(name=who, is_operator=who == "operator")
         return self.grid.once(**change)
@@ -49,7 +49,7 @@ class RightsCase(NamespaceTestCase):
         return self.asks(by, set_grant=change)
 
     def put(self, who: str, path: str, **more: Any) -> journal.Outcome:
-        """A file without contents."""
+        """Publish an empty file as `who`."""
         change = publication(path, self.grid.new_id(), (), **more)
         return self.asks(who, publish=change)
 
@@ -63,7 +63,7 @@ class RightsCase(NamespaceTestCase):
         self.assertNotEqual(outcome.WhichOneof("result"), "fault", outcome)
 
     def denied(self, outcome: journal.Outcome, path: str = "") -> str:
-        """What the error says."""
+        """Assert that the change was denied, and return the error message."""
         self.refused(outcome, NotPermitted, path)
         return str(from_fault(outcome.fault))
 
@@ -72,7 +72,7 @@ class RightsCase(NamespaceTestCase):
         return [(one.who, one.path, one.right) for one in found]
 
     def sees(self, who: str, path: str) -> type[GridError] | None:
-        """How looking at a path ends for somebody."""
+        """Return the type of error that `who` gets from a stat of `path`, or None."""
         try:
             self.grid.namespace.seen_by(journal.Asker(name=who)).stat(path)
         except GridError as error:
@@ -85,15 +85,15 @@ OPERATOR = journal.Asker(name="operator", is_operator=True)
 
 class Granting(RightsCase):
     def test_open_at_first(self) -> None:
-        """Without grants everybody may do everything but grant."""
+        """With no grants, any client may do anything except create a grant."""
         self.assertTrue(self.grid.namespace.is_open)
         self.done(self.put("ann", "/a/new"))
         self.done(self.remove("ann", "/z"))
         self.assertIsNone(self.sees("ann", "/a/b/f"))
         self.denied(self.grant("ann", Right.MANAGE, "/", by="ann"), "/")
 
-    def test_levels_rise(self) -> None:
-        """Each right includes those before it, and none of those after."""
+    def test_permission_levels(self) -> None:
+        """Each permission includes the lower ones and none of the higher ones."""
         changes: tuple[Callable[[], journal.Outcome], ...] = (
             lambda: self.put("ann", "/a/b/c/f", replace=True),
             lambda: self.rename("ann", "/a/b/c/f", "/a/b/c/g"),
@@ -121,7 +121,7 @@ class Granting(RightsCase):
         self.denied(self.grant("bob", Right.READ, "/a", by="ann"), "/a")
 
     def test_add_up(self) -> None:
-        """What is granted above, or to everybody, holds beside what is granted here."""
+        """Grants on ancestors and grants to all users add to the grants on a folder."""
         self.grant("ann", Right.CHANGE, "/a")
         self.grant("ann", Right.READ, "/a/b")
         self.grant("*", Right.ADD, "/z")
@@ -131,7 +131,9 @@ class Granting(RightsCase):
         self.denied(self.remove("ann", "/z/f"), "/z/f")
 
     def test_the_granted_folder_itself(self) -> None:
-        """It is of the folder above: whoever may change what is in it may not take it away."""
+        """Permission to change a folder's contents does not allow removing or renaming the
+        folder.
+        """
         self.grant("ann", Right.CHANGE, "/a/b")
         self.denied(self.remove("ann", "/a/b"), "/a/b")
         self.denied(self.rename("ann", "/a/b", "/a/x"), "/a/b")
@@ -145,7 +147,9 @@ class Granting(RightsCase):
         self.done(self.rename("ann", "/a/f", "/z/g"))
 
     def test_copies(self) -> None:
-        """Of what one may read, to where one may add; links lead to nothing else."""
+        """A copy requires read permission on the source and add permission on the target; links
+        cannot bypass this.
+        """
         self.grant("ann", Right.READ, "/a/b")
         self.grant("ann", Right.ADD, "/z")
         self.done(self.copy("ann", "/a/b/f", "/z/copy"))
@@ -165,8 +169,9 @@ class Granting(RightsCase):
         return self.asks(who, copy_file=change)
 
     def test_says_who_can_help(self) -> None:
-        """The error names the path, what is needed, and who can grant it; names only to those who
-        may look there."""
+        """The error names the path, the required permission and who can grant it. It names users
+        only to a client that may read the path.
+        """
         self.grant("bob", Right.MANAGE, "/a")
         self.grant("ann", Right.READ, "/a/b")
         told = self.denied(self.remove("ann", "/a/b/f"), "/a/b/f")
@@ -174,8 +179,8 @@ class Granting(RightsCase):
         self.assertIn("bob, an operator", told)
         self.assertNotIn("bob", self.denied(self.remove("ann", "/a/f"), "/a/f"))
 
-    def test_tells_nothing(self) -> None:
-        """An error is the same whether what may not be seen exists or not."""
+    def test_error_does_not_reveal_existence(self) -> None:
+        """A permission error is the same whether or not the hidden path exists."""
         self.grant("ann", Right.READ, "/z")
         for there, not_there in (("/a/b/f", "/a/b/n"), ("/a/b/f", "/n/n/n"), ("/a/f/x", "/a/n")):
             told = []
@@ -195,19 +200,19 @@ class Granting(RightsCase):
             self.assertEqual(*told)
 
     def test_refused(self) -> None:
-        """Grants are of folders that exist, to names that can be written, and of known rights."""
+        """A grant requires an existing folder, a valid name and a known permission."""
         self.refused(self.grant("ann", Right.READ, "/a/f"), NotAFolder, "/a/f")
         self.refused(self.grant("ann", Right.READ, "/none"), NoSuchPath, "/none")
         self.refused(self.grant("ann", Right.NONE, "/a"), NoSuchPath, "/a")
         for name in ("", "a\nb", "x" * 256, "\0"):
             self.refused(self.grant(name, Right.READ, "/a"), InvalidRequest)
         unknown = wire.SetGrant(path="/a", who="ann")
-        unknown.MergeFromString(b"\x18\x09")  # the right 9
+        unknown.MergeFromString(b"\x18\x09")  # permission 9, which is unknown
         self.refused(self.asks("operator", set_grant=unknown), InvalidRequest)
         self.assertTrue(self.grid.namespace.is_open)
 
     def test_odd_names(self) -> None:
-        """Names are text, compared as it is, and mean nothing to the database."""
+        """Names are compared exactly, and no character is special to the database."""
         odd = ["Ann", "ann ", "o'neill\"; --", "%", "łódź", "名前", "a/b", "..", "🗂"]
         for name in odd:
             self.done(self.grant(name, Right.READ, "/a/b"))
@@ -216,8 +221,10 @@ class Granting(RightsCase):
         for name in ("ann", "ANN", "", "_", "lodz"):
             self.assertIs(self.sees(name, "/a/b/f"), NotPermitted, name)
 
-    def test_many_of_one(self) -> None:
-        """One name has a bounded number of grants; what it has can still be changed."""
+    def test_grant_limit(self) -> None:
+        """The number of grants per name is limited, but existing grants can be changed at the
+        limit.
+        """
         for number in range(MAX_GRANTS):
             self.grid.make(f"/z/{number}")
             self.done(self.grant("ann", Right.READ, f"/z/{number}"))
@@ -225,8 +232,10 @@ class Granting(RightsCase):
         self.done(self.grant("ann", Right.CHANGE, "/z/7"))
         self.done(self.grant("bob", Right.READ, "/a"))
 
-    def test_two_at_once(self) -> None:
-        """Of two operators who grant the same, the later one is heard; else both are."""
+    def test_later_grant_wins(self) -> None:
+        """A later grant for the same name and folder replaces the earlier one; other grants
+        coexist.
+        """
         self.grant("ann", Right.MANAGE, "/a")
         self.grant("ann", Right.READ, "/a")
         self.grant("ann", Right.READ, "/z")
@@ -234,7 +243,7 @@ class Granting(RightsCase):
 
 
 class Moving(RightsCase):
-    """A grant hangs on its folder, not on a path."""
+    """A grant is attached to its folder, not to a path."""
 
     def test_renamed(self) -> None:
         self.grant("ann", Right.READ, "/a/b")
@@ -252,13 +261,13 @@ class Moving(RightsCase):
         self.assertIs(self.sees("ann", "/a/b/f"), NotPermitted)
         (thrown,), _ = self.grid.namespace.seen_by(journal.Asker(name="ann")).list_trash(0, 9)
         restore = wire.RestoreTrash(trash_id=thrown.id)
-        self.denied(self.asks("ann", restore_trash=restore), "/a/b")  # it was in /a
+        self.denied(self.asks("ann", restore_trash=restore), "/a/b")  # its parent was /a
         self.done(self.asks("operator", restore_trash=restore))
         self.assertIsNone(self.sees("ann", "/a/b/f"))
         self.done(self.remove("ann", "/a/b/f"))
 
-    def test_gone_for_good(self) -> None:
-        """The last grant goes with its folder, and the grid stays closed."""
+    def test_purged(self) -> None:
+        """Purging the folder with the last grant leaves access control enabled."""
         self.grant("ann", Right.CHANGE, "/a/b")
         self.remove("operator", "/a")
         self.grid.now_ms += 10_000
@@ -267,7 +276,7 @@ class Moving(RightsCase):
         self.assertIs(self.sees("ann", "/z"), NotPermitted)
 
     def test_replaced_by_a_folder(self) -> None:
-        """Likewise where another folder takes the place of an empty one."""
+        """Replacing the empty folder with the last grant leaves access control enabled."""
         self.grid.make("/empty")
         self.grant("ann", Right.CHANGE, "/empty")
         self.done(self.rename("operator", "/a", "/empty", replace=True))
@@ -275,8 +284,9 @@ class Moving(RightsCase):
         self.assertIs(self.sees("ann", "/empty"), NotPermitted)
 
     def test_at_every_head(self) -> None:
-        """Likewise where grants were changed a moment ago, however many changes a head applies at
-        once."""
+        """Losing the last grant just after other grant changes gives the same state for any batch
+        size.
+        """
         self.grid.make("/empty")
         self.grant("ann", Right.READ, "/empty")
         self.rename("operator", "/z", "/empty", replace=True)
@@ -294,7 +304,7 @@ class Moving(RightsCase):
 
 class Revoking(RightsCase):
     def test_at_once(self) -> None:
-        """What the log has after a revocation does not pass, also in the same group."""
+        """A revocation applies to all later log entries, even within the same group."""
         self.grant("ann", Right.CHANGE, "/a")
         self.grant("bob", Right.CHANGE, "/z")
         changes: list[tuple[str, dict[str, Any]]] = [
@@ -319,7 +329,7 @@ class Revoking(RightsCase):
         self.assertIs(self.sees("ann", "/a"), NotPermitted)
 
     def test_operators_open_a_grid(self) -> None:
-        """The grid is open again where an operator takes the last grant away, and only then."""
+        """Access control is disabled again only when an operator removes the last grant."""
         self.grant("ann", Right.MANAGE, "/a")
         self.done(self.grant("ann", Right.NONE, "/a", by="ann"))
         self.assertEqual(self.listed(), [(NOBODY, "/", Right.READ)])
@@ -329,19 +339,19 @@ class Revoking(RightsCase):
         self.done(self.put("ann", "/a/new"))
 
     def test_operator_of_the_same_name(self) -> None:
-        """What an operator looked at is not open to a key or a client with his name."""
+        """An operator's access does not carry over to a key or client with the same name."""
         self.grant("ann", Right.READ, "/a")
         operator = journal.Asker(name="ann", is_operator=True)
         self.grid.namespace.seen_by(operator).list_grants("/z", (0, ""), 1000)
         self.assertIs(self.sees("ann", "/z/f"), NotPermitted)
 
-    def test_nobody(self) -> None:
-        """No key can have the name that keeps a grid closed, nor can a certificate."""
+    def test_reserved_name(self) -> None:
+        """The reserved name that keeps access control enabled cannot be given to an access key."""
         key = AddKey(name=NOBODY, access_key="A" * 20, secret_key="s" * 40)
         self.refused(self.asks("operator", add_key=key), InvalidRequest)
 
-    def test_nobody_is_locked_out_for_ever(self) -> None:
-        """Operators may do everything, whoever has or lost the right to manage."""
+    def test_operators_cannot_be_locked_out(self) -> None:
+        """Operators may do everything, regardless of who has the manage permission."""
         self.grant("ann", Right.MANAGE, "/")
         self.grant("operator", Right.READ, "/")
         self.grant("ann", Right.NONE, "/", by="ann")
@@ -351,8 +361,9 @@ class Revoking(RightsCase):
 
 class Trash(RightsCase):
     def test_of_others(self) -> None:
-        """In the trash one finds what was removed where one may read, and restores it where one may
-        change; its number tells nothing to others."""
+        """Listing a trashed file requires read permission on its folder, and restoring it requires
+        change permission. Its id reveals nothing to other users.
+        """
         self.grant("ann", Right.CHANGE, "/a/b")
         self.grant("bob", Right.READ, "/a/b")
         self.grant("cid", Right.CHANGE, "/z")
@@ -374,7 +385,9 @@ class Trash(RightsCase):
         self.assertEqual(self.trash("ann"), [])
 
     def test_below_what_was_removed_later(self) -> None:
-        """What was thrown away in a folder that was thrown away itself is still known by it."""
+        """A trashed file is still listed under its original path after its folder is also
+        trashed.
+        """
         self.grant("ann", Right.READ, "/a")
         self.remove("operator", "/a/b/f")
         self.remove("operator", "/a/b")
@@ -382,7 +395,9 @@ class Trash(RightsCase):
         self.assertEqual(self.trash("bob"), [])
 
     def test_of_before_the_first_grant(self) -> None:
-        """Nobody noted where it was: it is for operators."""
+        """Only operators see files trashed before the first grant, since their folder was not
+        recorded.
+        """
         self.remove("ann", "/a/f")
         self.grant("ann", Right.MANAGE, "/")
         self.assertEqual(self.trash("ann"), [])
@@ -394,14 +409,14 @@ class Trash(RightsCase):
 
 
 class Deciding(RightsCase):
-    def test_heads_are_not_asked(self) -> None:
-        """What nobody asked for comes from the heads themselves."""
+    def test_heads_need_no_permission(self) -> None:
+        """A change with no requester comes from a head and needs no permission."""
         self.grant("ann", Right.READ, "/z")
         self.done(self.put("", "/a/new"))
         self.done(self.asks("", set_policy=wire.SetPolicy(path="/a", replication=2)))
 
-    def test_unknown_demands(self) -> None:
-        """A change that nobody has said the demands of is for operators."""
+    def test_default_is_operator_only(self) -> None:
+        """A change that declares no required permissions is restricted to operators."""
         self.grant("ann", Right.MANAGE, "/")
         policy = wire.SetPolicy(path="/a", replication=2)
         self.denied(self.asks("ann", set_policy=policy), "ann")

@@ -27,14 +27,14 @@ class Inline(unittest.SynchronousTestCase):
         self.driver.does(raise_level=journal.RaiseLevel(level=Level.INLINE))
 
     def does(self, **change: Any) -> journal.Outcome:
-        """A change of a client that is made; raises what is wrong with it."""
+        """Apply a client's change and return the outcome, or raise its error."""
         outcome = self.driver.once(**change)
         if outcome.HasField("fault"):
             raise from_fault(outcome.fault)
         return outcome
 
     def put(self, path: str, data: bytes, **more: Any) -> bytes:
-        """The id of the content."""
+        """Publish an inline file and return its content id."""
         content_id = self.driver.new_id()
         fields = {
             "path": path,
@@ -61,8 +61,8 @@ class Inline(unittest.SynchronousTestCase):
         settled = journal.Settle.Settled(content_id=content_id, position=index, chunk=ref)
         return self.does(settle=journal.Settle(settled=[settled], replication=3))
 
-    def test_settled(self) -> None:
-        """The stored chunk takes the place of the bytes; once."""
+    def test_flushed(self) -> None:
+        """A flush replaces the inline data with the stored chunk, exactly once."""
         content_id = self.put("/a", b"short")
         self.assertEqual((self.data(content_id), self.waiting()), (b"short", (1, 5)))
         self.assertEqual(self.settle(content_id, b"other").published, [])
@@ -72,8 +72,8 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual((found.id, self.data(content_id)), (published, None))
         self.assertEqual(self.settle(content_id, b"short").published, [])
 
-    def test_together(self) -> None:
-        """Many settle at once, each once, whatever became of the others."""
+    def test_batch_flush(self) -> None:
+        """A batch flushes each file once, skipping duplicates and purged files."""
         here = [self.put(f"/{number}", b"%d" % number) for number in range(70)]
         self.driver.once(remove=wire.Remove(path="/7", now=True))
         self.driver.does(purge_trash=journal.PurgeTrash(limit=10))
@@ -88,7 +88,7 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual((self.waiting(), self.driver.namespace.registers().chunks), ((0, 0), 69))
 
     def test_read_meanwhile(self) -> None:
-        """Another thread may commit at any moment while somebody reads what has just settled."""
+        """Reading just-flushed data is safe even if another thread commits during the read."""
         inline = self.driver.namespace._dispatcher.inline
 
         class Committed(dict[bytes, InlineData]):
@@ -103,8 +103,9 @@ class Inline(unittest.SynchronousTestCase):
         self.assertIn(self.data(content_id), (b"short", None))
 
     def test_same_id(self) -> None:
-        """Who looks while the id of a content that is gone is used again sees no mixture: a leader
-        would take its state for damaged."""
+        """A reader never sees a mix of old and new data when a purged content id is reused; the
+        leader would treat that as corruption.
+        """
         content_id = self.put("/a", b"old")
         self.driver.remove("/a", now=True)
         before = len(self.driver.log)
@@ -128,13 +129,15 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual([one.data for one in seen], [b"old", b"new"])
 
     def test_other_replication(self) -> None:
-        """What was stored as often as its folder said before is looked at again."""
+        """A flushed chunk is rechecked if the file's replication differs from that used by the
+        flush.
+        """
         usual, rare = self.put("/a", b"short"), self.put("/b", b"short", replication=2)
         self.assertEqual(self.settle(usual, b"short").resized, [])
         self.assertEqual(self.settle(rare, b"short").resized, [rare])
 
     def test_inherited(self) -> None:
-        """What goes on with a file, or changes it in the middle, has its short end as well."""
+        """A concatenation, and a later edit in the middle of it, keep the inline last chunk."""
         first, other = self.driver.new_chunk(BLOCK), self.driver.new_chunk(BLOCK)
         long = publication("/long", self.driver.new_id(), [first], chunk_bytes=BLOCK)
         self.does(publish=long)
@@ -160,8 +163,8 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual(self.data(changed.content_id, 1), b"end")
         self.assertEqual(self.waiting(), (3, 9))
 
-    def test_far_down(self) -> None:
-        """Chunks say no path that has no room before them on disk."""
+    def test_path_too_long(self) -> None:
+        """A chunk's origin omits a path that is too long for the chunk header on disk."""
         deep = "/" + "/".join(["n" * 250] * 16)
         self.driver.make(deep, parents=True)
         self.driver.make("/d" + deep, parents=True)
@@ -178,7 +181,9 @@ class Inline(unittest.SynchronousTestCase):
         self.assertEqual(told, ("", ""))
 
     def test_refused(self) -> None:
-        """Chunks beside them, or more replicas than there are heads."""
+        """Inline data is rejected if it comes with chunks or needs more replicas than there are
+        heads.
+        """
         one = chunk(self.driver.session, 7, 3).to_wire()
         wrong: list[tuple[type[GridError], dict[str, Any]]] = [
             (InvalidRequest, {"chunks": [one]}),
