@@ -1,4 +1,4 @@
-"""A test case with a grid of several heads."""
+"""A base class for tests that run a grid with several heads."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class HeadsCase(GridCase):
         return self.leader()
 
     def names(self, machine: Machine) -> list[str]:
-        """What this very head knows."""
+        """Return the paths in the root folder according to the given head's own database."""
         found = self.node(machine)._namespace.list_folder("/", "", 10_000)
         assert not found.more
         return [one.path for one in found.nodes]

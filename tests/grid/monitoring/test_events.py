@@ -1,4 +1,4 @@
-"""What a grid says of itself: honest health, and its story in order."""
+"""Test the grid's health condition and its event log."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class StoryCase(GridCase):
         return found
 
     def story(self, *kinds: str) -> list[tuple[str, str]]:
-        """Kinds and nodes, of these kinds only."""
+        """Return the kind and node of each event of the given kinds."""
         return [(one["kind"], one["node"]) for one in self.events() if one["kind"] in kinds]
 
     def document(self) -> dict[str, Any]:
@@ -24,7 +24,9 @@ class StoryCase(GridCase):
 
 class Told(StoryCase):
     def test_server_dies_and_returns(self) -> None:
-        """Joining, dying, repair and return are told once each, in order, with the cause."""
+        """A server's join, death, repair and return are each logged once, in order, with the
+        cause.
+        """
         self.put("/f", content(4 * CHUNK), replication=4)
         self.grid.advance(3)
         joined = self.story("joined")
@@ -52,14 +54,13 @@ class Told(StoryCase):
         self.assertEqual(times, sorted(times))
 
     def test_servers_come_late(self) -> None:
-        """A head that starts and applies files from its log calls nothing missing that servers have
-        not told of yet (R18)."""
+        """A head that replays its log reports no missing chunks before the servers report (R18)."""
         self.put("/f", content(4 * CHUNK))
         self.until_healthy()
         head = self.grid.machine("head-1")
         servers = [self.grid.machine(f"chunk-{number}") for number in range(1, 6)]
         head.kill()
-        head.disk.remove(f"/data/{STATE}")  # the log has all of it
+        head.disk.remove(f"/data/{STATE}")  # it can be rebuilt from the log
         for server in servers:
             server.pause()
         self.grid.wait(head.start())
@@ -73,7 +74,7 @@ class Told(StoryCase):
         self.assertEqual(self.story("repair_begun"), [])
 
     def test_short_stop(self) -> None:
-        """A stop in good order is told as one, and the start after it as a return."""
+        """A clean stop is logged as "left", not "died", and the restart as "returned"."""
         self.grid.advance(3)
         self.grid.wait(self.grid.machine("chunk-2").stop())
         self.grid.advance(5)
@@ -88,7 +89,7 @@ class Failover(StoryCase):
     heads = 3
 
     def test_nothing_twice(self) -> None:
-        """Another leader goes on with the story: who was here or dead is not told again."""
+        """A new leader continues the event log without repeating joins or deaths."""
         self.grid.advance(3)
         self.grid.machine("chunk-1").kill()
         self.grid.advance(10)
@@ -111,7 +112,9 @@ class RotCase(StoryCase):
     sections = {"scrub": ScrubSettings(days=0.0001)}
 
     def heal_rot(self) -> str:
-        """Damage is found by scrubbing, and healed; returns the server on which it was."""
+        """Corrupt a replica, wait until it is scrubbed and repaired, and return its server's
+        name.
+        """
         self.put("/f", content(CHUNK))
         victim = self.holders("/f")[0]
         self.flip("/f", victim)
@@ -123,7 +126,7 @@ class RotCase(StoryCase):
 
 class Rot(RotCase):
     def test_found_and_healed(self) -> None:
-        """Damage that scrubbing finds is told, and that it was healed."""
+        """Corruption found by scrubbing is logged, and so is its repair."""
         victim = self.heal_rot()
         self.assertEqual(
             self.story("rot_found", "rot_healed"), [("rot_found", victim), ("rot_healed", victim)]
@@ -134,7 +137,7 @@ class RotAndFailover(RotCase):
     heads = 3
 
     def test_nothing_twice(self) -> None:
-        """A new leader, which saw it too, does not tell of the same healing again."""
+        """A new leader does not log the repair of a corrupt replica a second time."""
         victim = self.heal_rot()
         leader = self.grid.leader()
         assert leader is not None
@@ -144,11 +147,11 @@ class RotAndFailover(RotCase):
         self.assertEqual(told, [("rot_found", victim), ("rot_healed", victim)])
 
     def test_removed(self) -> None:
-        """A damaged chunk that is not wanted any more was not healed."""
+        """Removing a file with a corrupt replica is not logged as a repair."""
         self.put("/f", content(CHUNK))
         victim = self.holders("/f")[0]
         for machine in self.grid.chunk_servers:
-            machine.disk.capacity_bytes = 1024  # there is no place for another replica
+            machine.disk.capacity_bytes = 1024  # no space for another replica
         self.grid.advance(2)
         self.flip("/f", victim)
         self.grid.advance(12)
@@ -162,8 +165,10 @@ class Condition(StoryCase):
     racks = 3
 
     def test_yellow_and_red(self) -> None:
-        """Too few replicas are yellow, with how many, since when and why; none left is red; and
-        green only when all is back and has been compared."""
+        """The condition is yellow for under-replicated chunks and red for missing ones.
+
+        The status gives the counts and the cause, and turns green again when the servers return.
+        """
         self.put("/f", content(2 * CHUNK))
         self.grid.advance(2)
         self.assertEqual(self.document()["condition"], "green")
@@ -184,13 +189,13 @@ class Condition(StoryCase):
         self.assertEqual(self.document()["condition"], "green")
 
     def test_green_while_writing(self) -> None:
-        """What was written a moment ago makes nobody doubt the rest."""
+        """The condition stays green while files are being written."""
         for number in range(40):
             self.put(f"/f{number}", content(100))
             self.assertEqual(self.document()["condition"], "green")
 
     def test_unknown_after_a_start(self) -> None:
-        """A leader that has not heard of every server says that it does not know."""
+        """The condition is unknown until every server has reported to a new leader or timed out."""
         self.put("/f", content(CHUNK))
         self.grid.machine("chunk-3").kill()
         self.grid.head.kill()

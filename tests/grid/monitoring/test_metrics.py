@@ -1,4 +1,4 @@
-"""One address tells Prometheus how the whole grid is."""
+"""Test the gateway's Prometheus endpoint, which reports on the whole grid."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class ScrapeCase(GridCase):
         super().tearDown()
 
     def scrape(self) -> dict[str, float]:
-        """The value of each series, within the time that Prometheus waits."""
+        """Return the value of each series, within Prometheus' scrape timeout."""
         request = Request(method="GET", target=b"/metrics", headers=self.key)
         answer = self.run_(self.gateway.answer(request), seconds=10)
         assert isinstance(answer.body, bytes)
@@ -55,7 +55,7 @@ class ScrapeCase(GridCase):
 
 class Scrapes(ScrapeCase):
     def test_whole_grid(self) -> None:
-        """Nodes, chunks, disks, certificates and rights are there; files make no series."""
+        """Metrics cover nodes, disks, certificates and permissions, and new files add no series."""
         self.put("/a", b"hello")
         self.grid.advance(2 * FRESH_SECONDS)
         before = self.scrape()
@@ -72,7 +72,7 @@ class Scrapes(ScrapeCase):
         self.assertEqual(self.scrape().keys(), before.keys())
 
     def test_well_formed(self) -> None:
-        """Prometheus' own tool finds nothing wrong with it."""
+        """The output is well formed, and passes promtool if that is installed."""
         self.put("/a", b"hello")
         self.scrape()
         for name in re.findall(r"^# HELP (\w+) ", self.text, re.MULTILINE):
@@ -85,7 +85,7 @@ class Scrapes(ScrapeCase):
             self.assertEqual((done.returncode, done.stderr), (0, ""))
 
     def test_dead_server(self) -> None:
-        """What breaks shows."""
+        """The metrics show a dead chunk server."""
         self.put("/a", b"hello" * 100_000)
         machine = self.grid.chunk_servers[0]
         machine.kill()
@@ -95,7 +95,7 @@ class Scrapes(ScrapeCase):
         self.assertEqual(found[f'filegrid_server_state{{node="{name}",state="dead"}}'], 1)
 
     def test_many(self) -> None:
-        """The heads are asked once for all who scrape within a second."""
+        """All scrapes within one second share a single status query to the heads."""
         asked: list[object] = []
         ask = self.gateway._client.status
 
@@ -105,7 +105,7 @@ class Scrapes(ScrapeCase):
 
         self.patch(self.gateway._client, "status", status)
         self.grid.advance(2)
-        asked.clear()  # for pages
+        asked.clear()  # ignore the queries made for the web page
         request = Request(method="GET", target=b"/metrics", headers=self.key)
         scraping = [self.begin(self.gateway.answer(request)) for _ in range(20)]
         for one in scraping:
@@ -114,7 +114,7 @@ class Scrapes(ScrapeCase):
         self.assertEqual(len(asked), 1)
 
     def test_strangers(self) -> None:
-        """Nobody reads them without a key, and nobody writes them."""
+        """The metrics require authentication and reject POST requests."""
         for headers, method, status in ((Headers(), "GET", 401), (self.key, "POST", 405)):
             request = Request(method=method, target=b"/metrics", headers=headers)
             error = self.failureResultOf(Deferred.fromCoroutine(self.gateway.answer(request)))
@@ -122,7 +122,7 @@ class Scrapes(ScrapeCase):
             self.assertEqual(error.value.status, status)
 
     def test_revoked(self) -> None:
-        """A certificate opens them until it is revoked, whoever showed it a moment ago."""
+        """A revoked certificate loses access to the metrics at once, even if it was just used."""
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         request = Request(method="GET", target=b"/metrics", identity=eve)
         self.assertEqual(self.run_(self.gateway.answer(request)).status, 200)
@@ -140,8 +140,9 @@ class WithoutLeader(ScrapeCase):
     chunk_servers = 1
 
     def test_no_leader(self) -> None:
-        """Who scraped before is answered at once while no head leads, and also while none is there;
-        a stranger is not."""
+        """Known scrapers get a prompt response without a leader or any head; anonymous ones do
+        not.
+        """
         self.scrape()
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         by_certificate = Request(method="GET", target=b"/metrics", identity=eve)

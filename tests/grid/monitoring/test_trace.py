@@ -1,4 +1,4 @@
-"""Where the time of a request went: it is known from the door to the last disk."""
+"""Test request tracing, which accounts for a request's time from the client to the disks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 
 def calls(spent: Spent) -> dict[str, list[Spent.Asked]]:
-    """What was asked of others, by the call."""
+    """Return a trace's outgoing requests, grouped by call name."""
     found: dict[str, list[Spent.Asked]] = {}
     for one in spent.asked:
         found.setdefault(one.call, []).append(one)
@@ -30,7 +30,7 @@ def parts(spent: Spent) -> set[str]:
 
 
 def slow(events: Sequence[LogEvent]) -> list[LogEvent]:
-    """Those that tell of slow requests."""
+    """Return the log events that report slow requests."""
     return [event for event in events if "seconds" in event]
 
 
@@ -42,7 +42,7 @@ class Traces(GridCase):
         self.put("/before", b"it knows the grid")
 
     def traced(self, work: Coroutine[Deferred[Any], Any, T]) -> tuple[Trace, Spent]:
-        """Do it as one request, of which all is to be told."""
+        """Run ``work`` as one fully traced request, and return its trace and time breakdown."""
         trace = self.client.access.runtime.tracer.begin(wants_all=True)
 
         async def whole() -> None:
@@ -54,13 +54,15 @@ class Traces(GridCase):
         return trace, trace.spent(trace.now() - trace.began_at)
 
     def be_slow(self, machine: Machine) -> None:
-        """Its disk takes a second for everything, and it tells of what takes half of that."""
+        """Make each disk operation of a server take one second, twice its slow request
+        threshold.
+        """
         assert isinstance(machine.node, ChunkServer)
         machine.work_seconds = 1.0
         machine.node._runtime.tracer.slow_seconds = 0.5
 
     def test_write(self) -> None:
-        """A chunk goes down a pipeline: each server tells of itself, and of the one behind it."""
+        """A write's trace includes the head's commit and every server in the pipeline."""
         _, spent = self.traced(self.client.write_bytes("/a", content(2 * CHUNK)))
         (publish,) = calls(spent)["publish"]
         self.assertEqual((publish.node, publish.times), ("head-1", 1))
@@ -74,7 +76,7 @@ class Traces(GridCase):
         self.assertEqual(len(servers), 3)
 
     def test_together(self) -> None:
-        """What travels with others is known to each of them."""
+        """A batched call appears in the trace of every request in the batch."""
         clients = [self.traced_alone(f"/{number}") for number in range(5)]
         for trace in [self.run_(one) for one in clients]:
             found = calls(trace.spent(1))
@@ -88,8 +90,7 @@ class Traces(GridCase):
         return trace
 
     def test_slow_disk(self) -> None:
-        """The server whose disk is slow says so under the id of the request; those that only waited
-        for it do not."""
+        """Only the server with the slow disk logs a slow request, under the request's id."""
         machine = self.grid.chunk_servers[0]
         for one in self.grid.chunk_servers:
             self.be_slow(one)
@@ -103,8 +104,7 @@ class Traces(GridCase):
         self.assertRegex(event["spent"], r"\bqueue \d")
 
     def test_without_id(self) -> None:
-        """Heads and chunk servers are asked by others than those who wait for something; that
-        may take its time."""
+        """Background work, which has no request id, is never logged as a slow request."""
         self.be_slow(self.grid.chunk_servers[0])
         with capturedLogs() as events:
             self.grid.advance(10)

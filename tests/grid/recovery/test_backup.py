@@ -1,4 +1,4 @@
-"""Backups of a running grid."""
+"""Test metadata backups of a running grid."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class BackingUp(HeadsCase):
         return self.run_(self.operator.backup(self.folder / name))
 
     def check(self, path: Path) -> set[str]:
-        """The names in a backup that is whole."""
+        """Verify a backup file, and return the names in its root folder."""
         with open(path, "rb") as file:
 
             def read(length: int, offset: int) -> bytes:
@@ -51,7 +51,7 @@ class BackingUp(HeadsCase):
             return {name.decode() for (name,) in rows}
 
     def copies(self) -> list[str]:
-        """What heads keep on their disks for operators."""
+        """Return the temporary backup files on the heads' disks."""
         return [
             name
             for machine in self.grid.heads
@@ -60,7 +60,7 @@ class BackingUp(HeadsCase):
         ]
 
     def test_whole(self) -> None:
-        """A backup has every change that was acknowledged before it, and nothing stays behind."""
+        """A backup contains every change acknowledged before it, and leaves no temporary files."""
         for number in range(5):
             self.put(f"/f{number}", content(2 * CHUNK, number))
         made = self.back_up()
@@ -73,7 +73,7 @@ class BackingUp(HeadsCase):
         self.assertEqual({one.name for one in self.folder.iterdir()}, {"backup", "image"})
 
     def test_while_changing(self) -> None:
-        """It is of one moment, however much is changed meanwhile."""
+        """A backup is a consistent snapshot, even during concurrent changes."""
         making = [self.begin(self.client.mkdir(f"/{number}")) for number in range(200)]
         self.back_up()
         for one in making:
@@ -82,7 +82,7 @@ class BackingUp(HeadsCase):
         self.assertEqual(found, {str(number) for number in range(len(found))})
 
     def test_leader_dies(self) -> None:
-        """Where the head that makes it dies, another one makes one."""
+        """If the leader dies during a backup, the next leader makes the backup."""
         self.put("/f", b"x")
         self.grid.work_seconds = 0.05
         making = self.begin(self.operator.backup(self.folder / "backup"))
@@ -92,7 +92,7 @@ class BackingUp(HeadsCase):
         self.assertEqual(self.check(self.folder / "backup"), {"f"})
 
     def test_shorter_copy_of_another_head(self) -> None:
-        """What a first try has written is no part of the second one's."""
+        """A retried backup contains no leftover data from the first attempt."""
         self.put("/f", b"x")
         pieces = backup._pieces
         tries: list[int] = []
@@ -111,7 +111,9 @@ class BackingUp(HeadsCase):
         self.assertEqual(self.check(self.folder / "backup"), {"f"})
 
     def test_of_a_damaged_state(self) -> None:
-        """It is not made; the head that found the damage ends, and another one makes it."""
+        """A leader that finds its database corrupt during a backup stops; its successor makes
+        it.
+        """
         self.put("/f", b"x")
         damaged = self.leader()
         look, malformed = corruption.check_integrity, sqlite3.DatabaseError("row 1 is missing")
@@ -127,19 +129,21 @@ class BackingUp(HeadsCase):
         self.assertEqual(self.check(self.folder / "backup"), {"f"})
 
     def test_not_by_a_client(self) -> None:
-        """Backups are for operators, and nothing is left of the try."""
+        """Only operators can make backups, and a refused attempt leaves no file."""
         with self.assertRaises(NotPermitted):
             self.run_(self.client.backup(self.folder / "backup"))
         self.assertEqual(list(self.folder.iterdir()), [])
 
     def test_cannot_be_written(self) -> None:
-        """Where there is no folder the grid is not even asked."""
+        """A backup to a missing local folder fails before any request is sent."""
         with self.assertRaises(NoSuchPath):
             self.run_(self.operator.backup(self.folder / "missing" / "backup"))
         self.assertEqual(self.copies(), [])
 
     def test_no_space_for_the_log(self) -> None:
-        """A copy that would take what the log may need is not made; the old file stays (R22)."""
+        """A backup is refused if it would use space that the log needs; the old file stays
+        (R22).
+        """
         (self.folder / "backup").write_bytes(b"old")
         self.leader().disk.capacity_bytes = 100 * 1024 * 1024
         with self.assertRaises(NoSpace):
@@ -147,7 +151,7 @@ class BackingUp(HeadsCase):
         self.assertEqual((self.folder / "backup").read_bytes(), b"old")
 
     def test_nobody_reads(self) -> None:
-        """What an operator asked for and did not read is dropped after a while."""
+        """A backup that is requested but never downloaded is deleted after an idle timeout."""
         session = self.operator.access.session
         for _ in range(MAX_DOWNLOADS):
             self.run_(session.call(backup_pb2.BeginBackup(), backup_pb2.BackupBegun))

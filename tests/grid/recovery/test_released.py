@@ -1,4 +1,4 @@
-"""Data folders that earlier releases made, in a grid of this one."""
+"""Test that this release opens data folders and backups written by earlier releases."""
 
 from __future__ import annotations
 
@@ -27,10 +27,10 @@ CHUNK_BYTES = 2 * 1024 * 1024
 
 
 class Released(SynchronousTestCase):
-    """Simulated hosts whose disks are real: the nodes find their folders there."""
+    """Simulated hosts with real disks, which hold the data folders of an earlier release."""
 
     def start(self, folder: Path) -> None:
-        """All nodes, as they were stopped."""
+        """Start all nodes from their existing data folders."""
         grid_id = (folder / "grid_id").read_text()
         self.grid = SimulatedGrid(heads=3, health=1, chunk_servers=3, chunk_bytes=CHUNK_BYTES)
         for machine in self.grid.machines:
@@ -38,7 +38,7 @@ class Released(SynchronousTestCase):
             machine.settings = replace(machine.settings, node=node)
             machine.identity = replace(machine.identity, grid_id=grid_id)
             machine.disk = cast(SimulatedDisk, RealDisk())
-            machine._born = True  # nothing is created
+            machine._born = True  # do not initialize the data folder
         self.grid.start()
         runtime, identity = self.grid.client_runtime("ann", Role.OPERATOR)
         identity = replace(identity, grid_id=grid_id)
@@ -84,7 +84,9 @@ class Released(SynchronousTestCase):
         self.stop()
 
     def check_upgrade(self, folder: Path, old_version: int) -> None:
-        """The files can be read and changed, they survive a restart, and the state is migrated."""
+        """Assert that files can be read and changed, survive a restart, and that the state
+        migrates.
+        """
         states = [folder / f"head-{number}" / "namespace.sqlite" for number in (1, 2, 3)]
         self.assertEqual({self.version(state) for state in states}, {old_version})
         self.start(folder)
@@ -113,7 +115,7 @@ class Released(SynchronousTestCase):
         self.check_backup(self.unpacked("0.2.0") / "backup")
 
     def check_backup(self, path: Path) -> None:
-        """The backup opens and lists the files."""
+        """Assert that a backup opens and lists the expected files."""
         disk = RealDisk()
         with closing(disk.open(str(path))) as file:
             database = open_image(

@@ -1,4 +1,4 @@
-"""A new lineage: what a grid is after all its heads were lost and one was made of a backup."""
+"""Test restoring a grid from a backup after all heads are lost, which starts a new lineage."""
 
 from __future__ import annotations
 
@@ -84,19 +84,19 @@ class RestoreCase(HeadsCase):
             machine.disk.wipe()
 
     def restore(self, *, had_grants: bool = False) -> None:
-        """Lose all heads, and make the first anew of the backup; the others join it."""
+        """Wipe all heads, restore the first from the backup, and wait for the others to join."""
         self.lose_heads()
         self.begin_lineage(self.grid.heads[0], had_grants=had_grants)
         for machine in self.grid.heads:
             self.grid.wait(machine.start())
         self.until(lambda: self.grid.leader() is not None and self.node(self.leader()).voters == 3)
-        self.before = self.client  # its session is over
+        self.before = self.client  # its session has ended
         self.client = self.new_client("client-2")
 
 
 class Restoring(RestoreCase):
     def test_names_and_contents(self) -> None:
-        """What the backup has is there, whole, with three heads; and the grid takes changes."""
+        """A restored grid has the backup's files and three heads, and accepts changes."""
         self.run_(self.client.mkdir("/d"))
         self.put("/d/f", content(3 * CHUNK))
         self.put("/g", content(1000, 2))
@@ -112,8 +112,11 @@ class Restoring(RestoreCase):
         self.assertEqual(sorted(self.names(self.leader())), ["/d", "/g", "/new"])
 
     def test_revoked_after_the_backup(self) -> None:
-        """The chunk servers remember it; but a node that the new grid has is let in again. Links
-        go with who made them, also where the backup has them."""
+        """Revocations made after the backup survive a restore, because chunk servers store them.
+
+        Nodes of the restored grid are admitted again. The share links of a revoked user are
+        removed, even if the backup contains them.
+        """
         thief = self.new_client("thief")
         self.run_(thief.share("/"))
         self.run_(thief.close())
@@ -132,7 +135,7 @@ class Restoring(RestoreCase):
         self.assertEqual([one.id for one in self.run_(self.client.shares())], [kept.id])
 
     def test_invitations(self) -> None:
-        """One that the backup has may have been used since: it opens nothing any more."""
+        """Invitations in a backup are invalid after a restore, since they may have been used."""
         wall_seconds = self.operator.access.runtime.wall_seconds
         authority = Authority.create(Path(self.mktemp()), "simulated", wall_seconds=wall_seconds)
         made = self.run_(
@@ -147,7 +150,7 @@ class Restoring(RestoreCase):
         self.run_(guest.close())
 
     def test_born_after_the_backup(self) -> None:
-        """Chunks that the backup does not know stay until an operator gives them up (R12)."""
+        """Chunks written after the backup are kept until an operator discards them (R12)."""
         self.shorten_sessions(30)
         self.put("/old", content(1000))
         self.back_up()
@@ -157,7 +160,7 @@ class Restoring(RestoreCase):
         self.restore()
         self.put("/removed", content(1000, 3))
         self.run_(self.client.remove("/removed"))
-        self.grid.advance(40)  # past the lease of every session
+        self.grid.advance(40)  # until every session lease has expired
         self.assertEqual(self.all_stored(), known | young)
         self.assertIn(
             "2 unreferenced chunks from before the restore", " ".join(self.status().warnings)
@@ -171,7 +174,7 @@ class Restoring(RestoreCase):
         self.assertNotIn("restore", " ".join(self.status().warnings))
 
     def test_removed_since(self) -> None:
-        """What the backup has and is removed later takes no memory for good."""
+        """No head permanently keeps track of restored chunks that are later removed."""
         self.put("/old", content(3 * CHUNK))
         self.back_up()
         self.restore()
@@ -183,7 +186,7 @@ class Restoring(RestoreCase):
             self.assertEqual([*redundancy.strays, *redundancy.forgettable], [], machine.name)
 
     def test_grants(self) -> None:
-        """Those of the backup hold."""
+        """The grants in the backup apply after a restore."""
         self.put("/f", b"x")
         self.run_(self.client.mkdir("/d"))
         self.run_(self.operator.grant("client-2", "read", "/d"))
@@ -206,7 +209,7 @@ class Restoring(RestoreCase):
         self.assertEqual(self.read("/f"), content(1000))
 
     def test_grants_are_lost(self) -> None:
-        """Where there were some, nobody gets more by that: operators grant them anew."""
+        """If a restore loses all grants, the grid stays closed until an operator adds new ones."""
         self.put("/f", b"x")
         self.back_up()
         self.restore(had_grants=True)
@@ -219,11 +222,11 @@ class Restoring(RestoreCase):
         self.run_(operator.close())
 
     def test_old_heads_are_fenced_off(self) -> None:
-        """A head of the lineage before is not obeyed, whatever its epoch (R12, R13)."""
+        """Chunk servers reject a head of the previous lineage, whatever its epoch (R12, R13)."""
         self.put("/f", content(1000))
         self.back_up()
         leader = self.leader()
-        for _ in range(3):  # the old heads come to epochs that the new ones never see
+        for _ in range(3):  # raise the epoch above any that the new heads will reach
             leader.kill()
             self.until_another_leads(leader)
             self.grid.wait(leader.start())
@@ -233,7 +236,7 @@ class Restoring(RestoreCase):
         self.restore()
         new = self.node(self.leader())
         self.assertLess(new._election.leader_epoch, epoch)
-        self.grid.advance(2)  # its heartbeats raise the fence
+        self.grid.advance(2)  # the new leader's heartbeats raise the fence
         server = self.holders("/f")[0]
         link = new._roster[server].link
         assert link is not None
@@ -243,7 +246,7 @@ class Restoring(RestoreCase):
             self.run_(link.call(chunk_pb2.Heartbeat(order=order), Done, timeout_seconds=5))
 
     def test_sessions_are_over(self) -> None:
-        """An upload that was under way when the backup was made is never published."""
+        """An upload that was in progress during the backup cannot be published after a restore."""
         upload = self.run_(self.client.open_write("/f"))
         self.run_(upload.write(content(2 * CHUNK)))
         self.back_up()
@@ -256,8 +259,7 @@ class Restoring(RestoreCase):
         self.put("/f", b"x")
 
     def test_refused(self) -> None:
-        """A lineage is only ever left for a higher one; another grid's backup, and a head that has
-        data, are refused."""
+        """A restore requires a higher lineage and a backup of the same grid."""
         self.back_up()
         self.lose_heads()
         first, second, third = self.grid.heads
@@ -269,7 +271,7 @@ class Restoring(RestoreCase):
 
 
 class WithShortFiles(RestoreCase):
-    """Their contents may still be with their names when a backup is made."""
+    """Backups made while inline data is still unflushed."""
 
     settings = {**RestoreCase.settings, "inline_bytes": 1000}
 
@@ -277,7 +279,9 @@ class WithShortFiles(RestoreCase):
         return self.node(self.leader())._namespace.registers().inline_contents
 
     def test_waiting(self) -> None:
-        """They are in it, also as copies, and get to chunk servers later."""
+        """Unflushed inline files and their copies are in the backup, and are flushed after a
+        restore.
+        """
         self.grid.advance(3)
         self.run_(self.client.access.session.renewed_level())
         self.put("/a", b"short")

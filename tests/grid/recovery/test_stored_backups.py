@@ -1,4 +1,4 @@
-"""The backups that the grid keeps on its own chunk servers."""
+"""Test the scheduled backups that the grid stores on its own chunk servers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ class Keeping(HeadsCase):
     settings = {"collection_grace_seconds": 1, "trash_seconds": 0}
 
     def kept(self) -> int:
-        """As the leader knows it, without asking through the network at every step."""
+        """Return the number of stored backups from the leader's database, or -1 without a
+        leader.
+        """
         leader = self.grid.leader()
         return len(self.node(leader)._namespace.backups()) if leader is not None else -1
 
@@ -44,7 +46,7 @@ class Keeping(HeadsCase):
         return [one.kind for one in found if one.kind in backups]
 
     def find(self) -> tuple[BackupHeader, Callable[[int, int], bytes]]:
-        """The newest backup, from the disks of the chunk servers alone."""
+        """Find the newest backup using only the disks of the chunk servers."""
         salvage, stores = Salvage(), []
         for machine in self.grid.chunk_servers:
             store = Store(machine.disk, "/data", grid_id="simulated")
@@ -56,8 +58,9 @@ class Keeping(HeadsCase):
         return found
 
     def test_when(self) -> None:
-        """One is kept in every interval, on as many servers as a file is, and nobody sees it among
-        the files."""
+        """One backup is stored per interval, replicated like a file but hidden from the
+        namespace.
+        """
         self.put("/f", content(CHUNK))
         before = self.all_stored()
         self.grid.advance(INTERVAL / 2)
@@ -76,8 +79,7 @@ class Keeping(HeadsCase):
         self.assertEqual(self.events(), [])
 
     def test_another_leader(self) -> None:
-        """A new leader goes on where the old one was: it makes none before it is due, and what one
-        that died had begun is made anew and collected."""
+        """A new leader keeps the backup schedule, and redoes and collects an interrupted backup."""
         self.shorten_sessions(30)
         self.until_kept(1)
         known = self.all_stored()
@@ -87,16 +89,16 @@ class Keeping(HeadsCase):
         self.assertEqual(self.kept(), 1)
         self.until(lambda: self.all_stored() != known, INTERVAL)
         dying = self.leader()
-        dying.kill()  # with a majority gone the publication of that one has to wait
+        dying.kill()  # without a quorum, this backup cannot be published yet
         for machine in self.grid.heads:
             if machine.node is None:
                 self.grid.wait(machine.start())
         self.until_kept(2)
-        self.grid.advance(40)  # past the lease of the session
+        self.grid.advance(40)  # until the session lease has expired
         self.until(lambda: len(self.all_stored()) == self.kept(), 60)
 
     def test_the_oldest_go(self) -> None:
-        """The last of them stay; the chunks of the others are collected."""
+        """Only the newest backups are retained, and the chunks of older ones are collected."""
         self.patch(scheduled_backups, "MAX_KEPT", 3)
         for count in (1, 2, 3):
             self.until_kept(count)
@@ -109,7 +111,7 @@ class Keeping(HeadsCase):
         self.assertEqual(self.status().chunks.total, 3)
 
     def test_failure(self) -> None:
-        """One that cannot be kept is an event and a warning, and is tried again until it can be."""
+        """A failed backup causes an event and a warning, and is retried until it succeeds."""
         for machine in self.grid.chunk_servers[1:]:
             self.grid.wait(machine.stop())
         self.grid.advance(4 * INTERVAL)
@@ -125,8 +127,9 @@ class Keeping(HeadsCase):
         self.assertEqual(self.events(), [Event.KIND_BACKUP_FAILED, Event.KIND_BACKUP_KEPT])
 
     def test_a_server_dies_meanwhile(self) -> None:
-        """It is kept on those that are left, and made whole like a file; its damage is healed, and
-        fsck names it."""
+        """A backup that loses a replica is repaired like a file, and fsck uses its reserved
+        name.
+        """
         self.until_kept(1)
         (chunk,) = self.all_stored()
         holder = next(one for one in self.grid.chunk_servers if chunk in self.stored_chunks(one))
@@ -138,12 +141,14 @@ class Keeping(HeadsCase):
         self.until_healthy()
         others = [one for one in self.grid.chunk_servers if one is not holder]
         self.assertEqual(sum(chunk in self.stored_chunks(one) for one in others), 3)
-        self.find()  # also what repair made says what it is
+        self.find()  # the repaired replicas still identify the backup
 
     def test_all_heads_lost(self) -> None:
-        """With all heads and their disks gone, the chunk servers give the names back."""
+        """After all heads lose their disks, the namespace can be restored from the chunk
+        servers.
+        """
         self.put("/d", content(3 * CHUNK))
-        self.run_(self.client.rename("/d", "/renamed"))  # no chunk knows that
+        self.run_(self.client.rename("/d", "/renamed"))  # a rename is not recorded in any chunk
         self.until_kept(1)
         self.until_kept(2)
         for machine in self.grid.heads:
@@ -167,7 +172,7 @@ class Keeping(HeadsCase):
         client: GridClient = self.new_client("client-2")
         self.addCleanup(lambda: self.run_(client.close()))
         self.assertEqual(self.run_(client.read_bytes("/renamed")), content(3 * CHUNK))
-        self.until_kept(2)  # the first of this lineage, beside the one that the backup knows of
+        self.until_kept(2)  # the first of this lineage, plus the one listed in the backup
         operator = self.new_client("ann", role=Role.OPERATOR)
         self.assertEqual(self.run_(operator.discard_unknown()), 1)
         self.run_(operator.close())
@@ -178,7 +183,9 @@ class InVain(HeadsCase):
     settings = {"collection_grace_seconds": 3600}
 
     def test_room(self) -> None:
-        """A backup that failed gives its room back at once, and one that is kept keeps its own."""
+        """The chunks of a failed backup are freed at once, and those of a successful one are
+        kept.
+        """
         change, failed = InternalSession.change, list[set[str]]()
 
         async def fail(deposit: InternalSession, command: journal.Command) -> journal.Outcome:
@@ -203,7 +210,7 @@ class NotKeeping(HeadsCase):
     heads = 1
 
     def test_never(self) -> None:
-        """Where the interval is 0 there are none, and nobody misses them."""
+        """An interval of 0 disables scheduled backups."""
         self.grid.advance(100)
         status = self.status()
         self.assertEqual((status.backups.interval_seconds, status.backups.kept), (0, 0))

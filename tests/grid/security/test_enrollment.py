@@ -1,4 +1,4 @@
-"""Machines and people join by invitation: once, in time, and as whom they were invited."""
+"""Test joining by invitation, which is single-use, expires, and fixes the role and name."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Joining(HeadsCase):
         self.assertIn(why, str(raised.exception))
 
     def test_joins(self) -> None:
-        """The new node gets a certificate for its own key, and all that it has to know."""
+        """A joining node gets a certificate for its own key and the addresses of the heads."""
         invitation, key = self.invite(Role.CHUNK, "chunk-9"), new_key()
         found = self.enroll(invitation, key)
         chain = [x509.load_der_x509_certificate(one) for one in found.certificates]
@@ -83,7 +83,7 @@ class Joining(HeadsCase):
         self.assertEqual({*map(Address.parse, found.heads)}, {*self.grid.head_addresses})
 
     def test_gateway(self) -> None:
-        """The certificate of a gateway names the host where programs call it."""
+        """A gateway's certificate includes its public host name."""
         invitation = self.invite(Role.GATEWAY, "gateway-1")
         found = self.enroll(invitation, new_key(), Address("files.example.org", 443))
         certificate = x509.load_der_x509_certificate(found.certificates[0])
@@ -93,20 +93,20 @@ class Joining(HeadsCase):
         self.assertNotIn("node.name", found.settings)
 
     def test_head(self) -> None:
-        """A new head is to have a vote from then on, also where people have their rights."""
+        """An enrolled head is added to the list of heads, even if the grid has grants."""
         self.run_(self.operator.grant("ada", "read", "/"))
         self.enroll(self.invite(Role.HEAD, "head-4"), new_key())
         heads = {one.name: one.address for one in self.node(self.leader())._namespace.heads()}
         self.assertEqual(heads["head-4"], "10.0.0.9:7101")
 
     def test_wrong_authority(self) -> None:
-        """The heads sign for no other grid."""
+        """An invitation signed by another grid's authority is rejected."""
         self.authority = Authority.create(Path(self.mktemp()), "other")
         with self.assertRaises(WrongGrid):
             self.invite(Role.CHUNK, "chunk-9")
 
     def test_once(self) -> None:
-        """A second machine is too late; the first may repeat what it asked, whoever leads."""
+        """An invitation works for one key only, and that key can retry even after a failover."""
         invitation, key = self.invite(Role.CLIENT, "ada"), new_key()
         first = self.enroll(invitation, key)
         leader = self.leader()
@@ -117,14 +117,13 @@ class Joining(HeadsCase):
         self.refused(invitation, "client ada: this invitation has already been used")
 
     def test_late(self) -> None:
-        """After its time it opens nothing, whatever the clocks of the machines say."""
+        """An expired invitation is rejected."""
         invitation = self.invite(Role.CLIENT, "ada", seconds=60)
         self.grid.advance(90)
         self.refused(invitation, "client ada: this invitation expired 1 min ago")
 
     def test_revoked(self) -> None:
-        """Whoever is revoked comes back by no invitation, used or not, and nor do his friends; a
-        new one lets him in again."""
+        """Revoking a name voids the invitations for it and by it; a new invitation still works."""
         invitation, key = self.invite(Role.OPERATOR, "bob"), new_key()
         self.enroll(invitation, key)
         bob = self.new_client("bob", role=Role.OPERATOR)
@@ -142,7 +141,7 @@ class Joining(HeadsCase):
         self.leader_runtime().revocations.check(identity)
 
     def test_unknown(self) -> None:
-        """One of which the log knows nothing, as after a restore, is refused by name."""
+        """An invitation that is not in the log, as after a restore, is rejected as unknown."""
         elsewhere = self.invite(Role.CLIENT, "ada")
         found = Invitation(
             role=Role.CLIENT,
@@ -157,7 +156,7 @@ class Joining(HeadsCase):
         self.refused(found, "does not know this invitation")
 
     def test_not_delegated(self) -> None:
-        """Without the authority at hand the first invitation says what is missing."""
+        """The first invitation requires the certificate authority, and the error says so."""
         with self.assertRaises(NotPermitted) as raised:
             self.run_(invite(self.operator, Role.CHUNK, "c", lasts_seconds=HOUR, authority=None))
         self.assertIn("create one invitation on the machine that has", str(raised.exception))
@@ -165,7 +164,7 @@ class Joining(HeadsCase):
         self.run_(invite(self.operator, Role.CHUNK, "c", lasts_seconds=HOUR, authority=None))
 
     def test_not_in_backups(self) -> None:
-        """What heads sign with is in no backup, which chunk servers and people keep."""
+        """The heads' signing key is omitted from backups, which users and chunk servers store."""
         self.invite(Role.CHUNK, "chunk-9")
         delegate = self.node(self.leader())._namespace.delegate()
         assert delegate is not None
@@ -177,7 +176,7 @@ class Joining(HeadsCase):
         return self.node(self.leader())._runtime
 
     def renew(self, node: Node, role: Role, name: str, days: int = 90) -> x509.Certificate:
-        """Have a node ask for the successor of a certificate that the authority issued."""
+        """Have a node renew a certificate that the authority issued, and return the new one."""
         key, issued = new_key(), self.authority.issue(role, name, days=days, hosts=["door.example"])
         old = x509.load_pem_x509_certificate(issued.pem).public_bytes(Encoding.DER)
         request = Renew(certificates=[old], public_key=to_point(key.public_key()))
@@ -190,14 +189,16 @@ class Joining(HeadsCase):
         return chain[0]
 
     def test_renews(self) -> None:
-        """Nodes get successors of their certificates, whichever head they ask."""
+        """Nodes of every role can renew their certificates once the heads are authorized to
+        sign.
+        """
         chunk_server = self.grid.machine("chunk-1").node
         assert isinstance(chunk_server, ChunkServer)
         with self.assertRaises(NotPermitted) as raised:
             self.renew(chunk_server, Role.CHUNK, "chunk-1")
         self.assertIn("not authorized to sign certificates", str(raised.exception))
         self.invite(Role.CHUNK, "chunk-9")
-        self.grid.advance(1)  # the others apply it a little later
+        self.grid.advance(1)  # let the standbys apply the change
         health_node = self.grid.machine("health-1").node
         assert isinstance(health_node, HealthNode)
         for node, role, name in (
@@ -212,7 +213,7 @@ class Joining(HeadsCase):
             self.assertEqual(life.days, 91)
 
     def test_renews_no_other(self) -> None:
-        """Nobody gets another one's certificate renewed, nor a person one that has an end."""
+        """A node cannot renew another's certificate, nor a user a manually issued one."""
         self.invite(Role.CHUNK, "chunk-9")
         chunk_server = self.grid.machine("chunk-1").node
         assert isinstance(chunk_server, ChunkServer)
@@ -228,7 +229,9 @@ class Joining(HeadsCase):
         self.assertIn("was issued manually", str(raised.exception))
 
     def test_bad_requests(self) -> None:
-        """Names, roles and times that cannot be are refused, and clients invite nobody."""
+        """Invitations with an invalid name, role or lifetime are rejected, and clients cannot
+        invite.
+        """
         for role, name, seconds in (
             (Role.INVITED, "x", HOUR),
             (Role.CHUNK, "../x", HOUR),
@@ -241,7 +244,7 @@ class Joining(HeadsCase):
             self.invite(Role.OPERATOR, "mallory", client=self.client)
 
     def test_opens_nothing_else(self) -> None:
-        """An invitation lets nobody read, nor speak to chunk servers."""
+        """An invitation cannot be used to read metadata or to connect to chunk servers."""
         runtime, identity = self.grid.client_runtime("0" * 32, Role.INVITED)
         for target, role in (("head-1", Role.HEAD), ("chunk-1", Role.CHUNK)):
             with self.assertRaises(GridError) as raised:

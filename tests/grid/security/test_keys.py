@@ -1,4 +1,4 @@
-"""Keys, and the gateways that act for them."""
+"""Test access keys and the gateways that act on their behalf."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Keys(GridCase):
         return f"{datetime.fromtimestamp(at, timezone.utc) + timedelta(days=days):%Y%m%d}"
 
     def test_acting(self) -> None:
-        """A gateway does for each key what that may do, and nothing for itself."""
+        """A gateway has the permissions of the key that it acts for, and none of its own."""
         with self.assertRaises(NotPermitted) as raised:
             self.run_(self.gateway.stat("/"))
         self.assertIn("only on behalf of a user", str(raised.exception))
@@ -57,7 +57,7 @@ class Keys(GridCase):
             self.begin(client.write_bytes(path, data, overwrite=True))
             for _ in range(3)
             for client, path in ((ada, "/a/f"), (bob, "/b/f"), (ada, "/a/small"))
-        ]  # at the same time: what is of different keys does not travel together
+        ]  # concurrently, to check that requests of different keys are not batched together
         for one in writing:
             self.grid.wait(one)
         self.assertEqual(self.run_(ada.read_bytes("/a/f")), data)
@@ -68,8 +68,8 @@ class Keys(GridCase):
         self.assertIs(ada.access.pool, bob.access.pool)
 
     def test_watching(self) -> None:
-        """Who has a key can wait for what happens as well."""
-        self.grid.advance(2)  # until the heads have agreed on the last level
+        """A gateway can watch for changes on behalf of an access key."""
+        self.grid.advance(2)  # until the heads agree on the latest feature level
         watch = self.run_(self.acting(self.key("ada")).watch("/f").begin())
         coming = self.begin(watch.next())
         self.grid.advance(1)
@@ -79,7 +79,7 @@ class Keys(GridCase):
         self.assertEqual((change.kind, change.path), ("made", "/f"))
 
     def test_only_gateways(self) -> None:
-        """Whoever else names a key gets nothing by it, and no signing key either."""
+        """Only a gateway can act for an access key or get a signing key, and it cannot add keys."""
         key = self.key("ada")
         posing = self.client.acting_for(key.access_key)
         with self.assertRaises(NotPermitted) as raised:
@@ -92,7 +92,7 @@ class Keys(GridCase):
             self.run_(self.acting(key).accounts.add_key("mallory"))
 
     def test_removed(self) -> None:
-        """A key that is removed, or renewed, while it is used opens nothing any more."""
+        """A removed or renewed access key stops working at once, even for an upload in progress."""
         first = self.key("ada")
         ada = self.acting(first)
         self.run_(ada.write_bytes("/f", b"1"))
@@ -110,8 +110,7 @@ class Keys(GridCase):
         self.assertEqual(self.run_(self.operator.accounts.keys()), [])
 
     def test_signing(self) -> None:
-        """A gateway learns what a day's requests are signed with; an hour between clocks is none,
-        but it gets no keys for all days to come."""
+        """A gateway gets daily signing keys only from eight days ago until tomorrow."""
         key = self.key("ada")
         sign = self.gateway.accounts.signing_key
         for days in (-8, 0, 1):
@@ -126,7 +125,7 @@ class Keys(GridCase):
             self.run_(sign(key.access_key, "today", "eu"))
 
     def test_listed(self) -> None:
-        """With the hour of the last use, which the log has once, and without any secret."""
+        """The key listing shows the hour of each key's last use, and no secrets."""
         used, idle = self.key("used"), self.key("idle")
         for _ in range(5):
             self.run_(self.gateway.accounts.signing_key(used.access_key, self.today(), "r"))
@@ -140,7 +139,7 @@ class Keys(GridCase):
         self.assertNotIn(used.access_key, str(status))
 
     def test_names(self) -> None:
-        """Bad input is told so, and changes nothing."""
+        """Duplicate, unknown and invalid key names are rejected and change nothing."""
         self.key("ada")
         self.assertRaises(AlreadyExists, self.key, "ada")
         self.assertRaises(NoSuchPath, self.key, "eve", renew=True)
@@ -151,7 +150,7 @@ class Keys(GridCase):
         self.assertEqual(len(self.run_(self.operator.accounts.keys())), 1)
 
     def test_backup(self) -> None:
-        """The secret is in no backup: a grid restored from it knows the key without it."""
+        """A backup contains access keys but not their secrets."""
         key = self.key("ada")
         gone = self.key("bob")
         self.run_(self.operator.accounts.remove_key("bob"))

@@ -1,4 +1,4 @@
-"""Tests of rights in a whole grid: what each request shows to whom."""
+"""Test permissions on a simulated grid: what each request reveals to each user."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.grid.case import CHUNK, GridCase, content
 
 
 class RightsCase(GridCase):
-    """Ann may change /home/ann, and bob /home/bob; cid has no right at all."""
+    """A grid in which ann can change /home/ann, bob can change /home/bob, and cid has no grant."""
 
     chunk_servers = 3
 
@@ -70,7 +70,7 @@ class RightsCase(GridCase):
 
 class Reading(RightsCase):
     def test_own_and_others(self) -> None:
-        """Each reads, lists and changes his own, and none of the other's by any verb."""
+        """A user can read and change files in a granted folder, and is denied everywhere else."""
         self.assertEqual(self.run_(self.ann.read_bytes("/home/ann/file")), b"ann")
         self.run_(self.ann.write_bytes("/home/ann/file", b"new", overwrite=True))
         self.run_(self.ann.append("/home/ann/file", b"er"))
@@ -89,7 +89,7 @@ class Reading(RightsCase):
                 self.denied(work, path)
 
     def test_the_way_down(self) -> None:
-        """A listing shows the way to what is granted, and nothing beside it; sums are of that."""
+        """Listings and totals include only granted folders and their ancestors."""
         self.assertEqual(self.names(self.ann, "/"), ["/home"])
         self.assertEqual(self.names(self.ann, "/home"), ["/home/ann"])
         self.assertEqual(self.names(self.ann, "/home/ann"), ["/home/ann/deep", "/home/ann/file"])
@@ -104,7 +104,9 @@ class Reading(RightsCase):
             pass
 
     def test_ids_cannot_be_guessed(self) -> None:
-        """What has only an id is as if it were gone, also where it was shown to others."""
+        """A content id that the caller may not read gets the same error as one that does not
+        exist.
+        """
         node = self.run_(self.bob.stat("/home/bob/deep/file"))
         page = head_pb2.Manifest(content_id=node.content_id)
         found = self.run_(self.bob.access.session.call(page, head_pb2.ManifestPage))
@@ -116,7 +118,7 @@ class Reading(RightsCase):
             self.assertIn("no longer exists", str(error))
 
     def test_backups_into_a_folder(self) -> None:
-        """Who may only add sends a folder twice, with more in it the second time."""
+        """A user with only the "add" permission can upload a folder again with additional files."""
         self.run_(self.operator.grant("cid", "add", "/home/bob/deep"))
         source, failed = Path(self.mktemp()), list[GridError]()
         report = TransferReport(
@@ -141,7 +143,7 @@ class Reading(RightsCase):
         self.assertEqual(self.run_(self.cid.read_bytes("/home/bob/deep/backup/two/f")), b"two")
 
     def test_links_open_nothing(self) -> None:
-        """A link into somebody else's folder leads nowhere; one to what one may read works."""
+        """A symbolic link gives no access to its target, and does not reveal whether it exists."""
         self.link("/home/ann/to-bob", "../bob/file")
         self.link("/home/ann/to-nothing", "../bob/none")
         self.link("/home/ann/out-and-back", "../ann/deep/file")
@@ -164,7 +166,7 @@ class Reading(RightsCase):
 
 
 class Guessing(RightsCase):
-    """Whatever is answered from what the caller may see, asked about what he may not."""
+    """Requests that are answered from the caller's authorized view, sent for forbidden paths."""
 
     def test_nothing_seen(self) -> None:
         node = self.run_(self.bob.write_bytes("/home/bob/deep/diary", content(54321)))
@@ -199,12 +201,12 @@ class Guessing(RightsCase):
             for question in asked:
                 told = str(self.answer(question))
                 for path in paths[:2] if name in ("stat_many", "open_many") else ():
-                    told = told.replace(path, "")  # of the refusals
+                    told = told.replace(path, "")  # the errors echo the requested path
                 for secret in ("bob", str(node.size), "chunk-"):
                     self.assertNotIn(secret, told, name)
 
     def answer(self, question: Message) -> Message | None:
-        """None where it was refused."""
+        """Send a request as ann, and return the reply, or None if it is refused."""
         done = self.finished(self.ann.access.session.call(question, Message))
         outcome: list[Any] = []
         done.addBoth(outcome.append)
@@ -216,10 +218,10 @@ class Guessing(RightsCase):
 
 
 class Asking(RightsCase):
-    """What tells of no file in particular, or of all."""
+    """Requests that concern no particular file, or all files."""
 
     def test_every_request_has_a_rule(self) -> None:
-        """Who adds a request says in RULES how rights guard it."""
+        """Every request that is open to non-operators has a permission rule in RULES."""
         head = self.grid.heads[0].node
         assert isinstance(head, Head)
         people = CLIENTS - {Role.OPERATOR}
@@ -227,13 +229,13 @@ class Asking(RightsCase):
         self.assertEqual(asked, set(permissions.RULES))
 
     def test_closed_without_a_rule(self) -> None:
-        """Where that was forgotten, the request is for operators."""
+        """A request without a permission rule is restricted to operators."""
         self.patch(permissions, "RULES", {})
         self.denied(self.ann.stat("/home/ann"))
         self.run_(self.operator.stat("/home/ann"))
 
     def test_of_all_files(self) -> None:
-        """What tells of everybody's files is for those who may read everything."""
+        """Requests that reveal information about all files require read access to the root."""
         deficits = head_pb2.ListDeficits()
         for client, may in ((self.ann, False), (self.operator, True)):
             for work in (
@@ -246,7 +248,7 @@ class Asking(RightsCase):
         self.run_(self.ann.events())
 
     def test_status_says_so(self) -> None:
-        """How many grants there are, and whether the grid is open, is no secret."""
+        """Any client can see the number of grants and whether the grid is open."""
         told = self.run_(self.cid.status())["rights"]
         self.assertEqual(told, {"open": False, "grants": 2})
         for name in ("ann", "bob"):
@@ -256,7 +258,7 @@ class Asking(RightsCase):
         self.assertEqual(self.run_(self.cid.read_bytes("/top")), b"top")
 
     def test_grants_listed(self) -> None:
-        """One sees one's own grants, and those of others where one may manage them."""
+        """Users see their own grants, and other users' grants on folders that they manage."""
         self.run_(self.operator.grant("ann", "manage", "/home/ann"))
         self.run_(self.ann.grant("nobody-yet", "add", "/home/ann/deep"))
         self.run_(self.operator.grant("*", "read", "/home/bob/deep"))

@@ -1,4 +1,4 @@
-"""A revoked certificate opens nothing any more, at any node, whatever happens meanwhile."""
+"""Test that every node rejects a revoked certificate, even across failures."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.grid.case import CHUNK, GridCase, content
 
 SECONDS = 5.0
-"""By then a revocation holds everywhere."""
+"""The time within which a revocation takes effect on every node."""
 
 
 class RevokingCase(GridCase):
@@ -36,7 +36,7 @@ class RevokingCase(GridCase):
         self.run_(self.operator.accounts.revoke(name, lose_server=lose_server))
 
     def issued(self, name: str, seconds_from_now: float) -> GridClient:
-        """A client whose certificate was issued then, by the clock of this grid's heads."""
+        """Return a client whose certificate was issued ``seconds_from_now`` by the heads' clock."""
         now = self.grid.runtime(Identity("simulated", Role.CLIENT, name), self.disk()).wall_seconds
         valid_from = int(now() + seconds_from_now) - VALID_BEFORE_SECONDS
         identity = Identity("simulated", Role.CLIENT, name, valid_from=valid_from)
@@ -53,7 +53,7 @@ class RevokingCase(GridCase):
         return SimulatedDisk(self.grid.random)
 
     def opens(self, target: str, name: str = "thief") -> bool:
-        """Whether a node lets a new connection in."""
+        """Return whether a node accepts a new connection from the named client."""
         identity = Identity("simulated", Role.CLIENT, name)
         machine = self.grid.machine(target)
         attempt = dial(
@@ -71,7 +71,7 @@ class RevokingCase(GridCase):
         return True
 
     def assert_out(self) -> None:
-        """The thief gets nowhere, and is told why."""
+        """Assert that every node rejects the revoked client and gives the reason."""
         for machine in self.grid.machines:
             if machine.node is not None:
                 self.assertFalse(self.opens(machine.name), machine.name)
@@ -84,7 +84,9 @@ class Revoking(RevokingCase):
     health = 3
 
     def test_everywhere(self) -> None:
-        """Also at health nodes and chunk servers, and on connections that were open."""
+        """A revocation applies on heads, health nodes and chunk servers, and to open
+        connections.
+        """
         reader = self.run_(self.thief.open_read("/f"))
         self.revoke()
         self.grid.advance(SECONDS)
@@ -94,7 +96,7 @@ class Revoking(RevokingCase):
         self.assertEqual(self.read("/f"), content(3 * CHUNK))
 
     def test_open_upload(self) -> None:
-        """What was not published is not, and is collected."""
+        """A revoked client cannot publish its open upload, and the chunks are garbage collected."""
         before = self.all_stored()
         writer = self.run_(self.thief.open_write("/mine"))
         self.run_(writer.write(content(2 * CHUNK, seed=2)))
@@ -107,7 +109,7 @@ class Revoking(RevokingCase):
         self.assertEqual(self.all_stored(), before)
 
     def test_restart_without_heads(self) -> None:
-        """A chunk server remembers, for the time in which nobody can tell it."""
+        """A chunk server enforces revocations after a restart, even while no head is running."""
         self.revoke()
         self.grid.advance(SECONDS)
         self.grid.head.kill()
@@ -120,7 +122,7 @@ class Revoking(RevokingCase):
         self.assertFalse(self.opens("head-1"))
 
     def test_damaged_list(self) -> None:
-        """A chunk server whose copy of the list is damaged starts, and learns it anew."""
+        """A chunk server whose revocation list is corrupt starts and gets the list again."""
         self.revoke()
         self.grid.advance(SECONDS)
         server = self.grid.machine("chunk-1")
@@ -131,7 +133,7 @@ class Revoking(RevokingCase):
         self.assertFalse(self.opens("chunk-1"))
 
     def test_under_load(self) -> None:
-        """However much is under way, nothing that the thief asks comes through after the time."""
+        """Under load, no request of a revoked client succeeds after the revocation deadline."""
         now = self.grid.clock.seconds
         served: list[float] = []
         self.busy = True
@@ -161,14 +163,16 @@ class Revoking(RevokingCase):
             self.grid.wait(one)
 
     def test_issued_anew(self) -> None:
-        """The same name comes in again with a certificate that was issued later."""
+        """A certificate issued for the same name after the revocation is accepted."""
         self.revoke()
         self.grid.advance(2)
         self.assertEqual(self.run_(self.issued("thief", 0).read_bytes("/f")), content(3 * CHUNK))
         self.assert_out()
 
     def test_clock_ahead(self) -> None:
-        """An authority whose clock is an hour ahead: what came before the revocation is old."""
+        """A certificate seen before a revocation is revoked even if its issuer's clock was
+        ahead.
+        """
         ahead = self.issued("thief", 3600)
         self.run_(ahead.stat("/f"))
         self.revoke()
@@ -176,7 +180,9 @@ class Revoking(RevokingCase):
             self.run_(ahead.stat("/f"))
 
     def test_nobody(self) -> None:
-        """A name that nobody has is revoked all the same, and the answer says that it is new."""
+        """An unknown name can be revoked and is reported as never seen; invalid names are
+        rejected.
+        """
         revoked = self.run_(self.operator.accounts.revoke("thiev"))
         self.assertFalse(revoked.was_seen)
         self.assertTrue(self.run_(self.operator.accounts.revoke("thief")).was_seen)
@@ -191,7 +197,7 @@ class Revoking(RevokingCase):
 
 
 class Staying(RevokingCase):
-    """Nobody revokes the grid to death."""
+    """Safeguards against revocations that would disable the grid."""
 
     heads = 3
 
@@ -204,7 +210,7 @@ class Staying(RevokingCase):
         self.refused("ops", "issue another operator certificate")
 
     def test_head(self) -> None:
-        """Once it has no vote it may go, and the others have nothing to do with it any more."""
+        """A head can be revoked only after it is removed, and is then shut out by the others."""
         self.refused("head-3", "filegrid heads remove head-3")
         self.run_(self.operator.remove_head("head-3"))
         self.grid.advance(3)
@@ -216,7 +222,9 @@ class Staying(RevokingCase):
         self.assertRaises(GridError, self.run_, _stat_at(self, "head-3"))
 
     def test_chunk_server(self) -> None:
-        """One that was not drained only where the operator gives it up; the rest heals."""
+        """Revoking an undrained chunk server requires lose_server, and its chunks are then
+        repaired.
+        """
         self.refused("chunk-1", "filegrid drain chunk-1")
         self.revoke("chunk-1", lose_server=True)
         self.grid.advance(2 * SECONDS)
@@ -226,7 +234,7 @@ class Staying(RevokingCase):
         self.assertEqual(self.read("/f"), content(3 * CHUNK))
 
     def test_failover(self) -> None:
-        """A leader that dies before it answers: the next one knows, and the answer comes."""
+        """A revocation completes and takes effect even if the leader dies before replying."""
         revoking = self.begin(self.operator.accounts.revoke("thief"))
         leader = self.grid.leader()
         assert leader is not None

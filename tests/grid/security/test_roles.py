@@ -1,4 +1,4 @@
-"""A certificate opens what its role may do, and nothing else."""
+"""Test that a certificate permits only the requests of its role."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Roles(GridCase):
         self.assertIn("may not call", str(raised.exception))
 
     def test_client_at_a_head(self) -> None:
-        """A client cannot pose as a chunk server, a head or an operator."""
+        """A client cannot send requests reserved for chunk servers, heads or operators."""
         identity = Identity("simulated", Role.CLIENT, "mallory")
         link = self.link(identity, "head-1", Plane.CONTROL)
         for request in (
@@ -49,7 +49,7 @@ class Roles(GridCase):
         link.close()
 
     def test_client_at_a_chunk_server(self) -> None:
-        """A client writes, reads and inspects chunks, and gives no orders."""
+        """A client cannot send a head's commands to a chunk server."""
         identity = Identity("simulated", Role.CLIENT, "mallory")
         link = self.link(identity, "chunk-1", Plane.DATA)
         for request in (
@@ -62,7 +62,7 @@ class Roles(GridCase):
         link.close()
 
     def test_chunk_server_at_a_head(self) -> None:
-        """A chunk server cannot touch files, nor what only heads may do."""
+        """A chunk server cannot access the namespace or send requests reserved for heads."""
         identity = Identity("simulated", Role.CHUNK, "chunk-9")
         link = self.link(identity, "head-1", Plane.CONTROL)
         for request in (
@@ -76,19 +76,19 @@ class Roles(GridCase):
         link.close()
 
     def test_head_on_the_data_plane(self) -> None:
-        """Not even a head's certificate gives orders over the data plane: they come by its link."""
+        """A chunk server rejects commands on the data plane, even with a head's certificate."""
         identity = Identity("simulated", Role.HEAD, "head-9")
         link = self.link(identity, "chunk-1", Plane.DATA)
         self.refused(link, chunk_pb2.DiscardChunks())
         link.close()
 
     def test_another_grid(self) -> None:
-        """A certificate of another grid does not get past the handshake."""
+        """A certificate of another grid is rejected during the handshake."""
         with self.assertRaises(NotPermitted):
             self.link(Identity("other", Role.CLIENT, "me"), "head-1", Plane.CONTROL)
 
     def test_session_of_another_client(self) -> None:
-        """A session is its opener's alone."""
+        """A client cannot use another client's session."""
         opened = self.run_(self.client.access.session.opened())
         link = self.link(Identity("simulated", Role.CLIENT, "mallory"), "head-1", Plane.CONTROL)
         once = values_pb2.Once(session=opened.id, sequence=1)

@@ -1,4 +1,4 @@
-"""Links for people without an account: who makes them, what they open, and when they end."""
+"""Test share links: who can create them, what they give access to, and when they end."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class SharesCase(GridCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # let the heads agree on a feature level
         self.gateway = self.new("gateway-1", Role.GATEWAY)
         self.operator = self.new("root", Role.OPERATOR)
         self.ann = self.new("ann")
@@ -47,7 +47,7 @@ class SharesCase(GridCase):
 
     def close_grid(self, level: str = "manage") -> None:
         self.run_(self.operator.grant("ann", level, "/home/ann"))
-        self.grid.advance(1)  # until there are tickets
+        self.grid.advance(1)  # until tickets are issued
 
     def link(self, path: str, *, upload: bool = False, seconds: float = 3600.0) -> str:
         made = self.run_(self.ann.share(path, expires_seconds=seconds, upload=upload))
@@ -88,7 +88,9 @@ class Reading(SharesCase):
             self.assertNotIn(b"/home", body)
 
     def test_file(self) -> None:
-        """It comes with its name, in parts too; the latest version, also after it was renamed."""
+        """A file link serves the latest version with its name, supports ranges and follows
+        renames.
+        """
         link = self.link("/home/ann/secret")
         self.assertTrue(link.endswith("/secret"))
         status, headers, body = self.ask(link)
@@ -107,7 +109,7 @@ class Reading(SharesCase):
         self.assertEqual(self.ask(link)[0], 404)
 
     def test_folder(self) -> None:
-        """A page leads to all that is below, and to nothing else; names are text in it."""
+        """A folder link gives access to the folder's contents only, and its page escapes names."""
         for closed in (False, True):
             if closed:
                 self.close_grid()
@@ -134,7 +136,7 @@ class Reading(SharesCase):
                 self.assertNotIn(b"home", body)
 
     def test_links_in_it(self) -> None:
-        """A symbolic link opens nothing beside the folder."""
+        """A symbolic link in a shared folder gives no access outside that folder."""
         for name, target in (("out", "../secret"), ("in", "day one")):
             self.run_(self.make_link(f"/home/ann/trip/{name}", target))
         link = self.link("/home/ann/trip")
@@ -144,7 +146,7 @@ class Reading(SharesCase):
             self.link("/home/ann/trip/out")
 
     def test_file_alone(self) -> None:
-        """A link to a file opens no folder that comes to its place."""
+        """A file link gives no access to a folder that is later created at the same path."""
         link = self.link("/home/ann/secret")
         self.run_(self.client.remove("/home/ann/secret"))
         self.run_(self.client.mkdir("/home/ann/secret/plans", parents=True))
@@ -153,7 +155,7 @@ class Reading(SharesCase):
         self.assertNotIn(b"plans", body)
 
     def test_unfinished(self) -> None:
-        """What others are still uploading is not shown, and is in no archive."""
+        """Unfinished uploads are hidden from a shared folder's page and archives."""
         self.put("/home/ann/trip/ready", b"x")
         self.run_(self.client.mkdir(f"/home/ann/trip/{UPLOADS}/5-a", parents=True))
         self.put(f"/home/ann/trip/{UPLOADS}/5-a/00001", b"half of it")
@@ -171,7 +173,7 @@ class Reading(SharesCase):
 
 class Ending(SharesCase):
     def test_time(self) -> None:
-        """It ends by the log's time, and says so in words for people."""
+        """An expired link returns 404 with a readable explanation, and is no longer listed."""
         link = self.link("/home/ann/trip", seconds=30)
         self.assertEqual(self.ask(link)[0], 200)
         self.grid.advance(31)
@@ -182,7 +184,9 @@ class Ending(SharesCase):
         self.assertEqual(self.ask("/share/none/")[0], 404)
 
     def test_removed(self) -> None:
-        """At once, by who made it or may make such ones, and by nobody else."""
+        """A link stops working as soon as it is removed; users without "manage" cannot remove
+        it.
+        """
         self.close_grid()
         bob = self.new("bob")
         self.run_(self.operator.grant("bob", "change", "/home/ann"))
@@ -199,7 +203,9 @@ class Ending(SharesCase):
         self.assertEqual(self.ask(made.link)[0], 404)
 
     def test_with_its_maker(self) -> None:
-        """It opens no more than he may do, and nothing once he is out."""
+        """A link never exceeds its creator's current permissions, and ends if the creator is
+        revoked.
+        """
         self.close_grid()
         self.run_(self.operator.grant("@nobody", "read", "/"))
         link, inbox = self.link("/home/ann/trip"), self.link("/home/ann/trip", upload=True)
@@ -209,7 +215,7 @@ class Ending(SharesCase):
         self.assertEqual(self.ask(f"{inbox}y", "PUT", b"y")[0], 404)
         self.assertEqual(self.ask(inbox)[0], 404)
         holder = self.gateway.acting_for(f"link:{inbox.split('/')[2]}")
-        with self.assertRaises(NoSuchPath):  # it does not become a link for reading
+        with self.assertRaises(NoSuchPath):  # an upload link never allows reading
             self.run_(holder.read_bytes("/home/ann/trip/x"))
         self.run_(self.operator.revoke_grant("ann", "/home/ann"))
         self.assertEqual(self.ask(link)[0], 404)
@@ -221,7 +227,7 @@ class Ending(SharesCase):
 
 
 class UnderWay(SharesCase):
-    """Somebody is reading while the file, or the link, comes to its end."""
+    """Reads through a link that are in progress when the file is replaced or the link ends."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -241,7 +247,7 @@ class UnderWay(SharesCase):
         return head.node._namespace.ticket_keys()[0].period
 
     def test_replaced(self) -> None:
-        """An open file is one version: he asks for the rest of it, and gets that."""
+        """A reader keeps access to the version that it opened after the file is replaced."""
         stat = self.run_(self.holder.open_read("/home/ann/film")).stat
         self.put_as_operator(b"another")
         self.run_(self.operator.rename("/home/ann/secret", "/home/ann/known"))
@@ -250,7 +256,7 @@ class UnderWay(SharesCase):
         self.assertEqual(sum(one.chunk.length for one in page.chunks), 2 * CHUNK)
 
     def test_ended(self) -> None:
-        """Once somebody is shut out, no ticket that was made for him serves any longer."""
+        """Removing a link, removing or renewing a key, or revoking a name expires all tickets."""
         self.run_(self.operator.accounts.add_key("bob"))
         for shut_out in (
             lambda: self.ann.remove_share(self.share_id),
@@ -266,7 +272,9 @@ class UnderWay(SharesCase):
 
 class Adding(SharesCase):
     def test_files(self) -> None:
-        """They come to be beside what is there, which is neither seen nor replaced."""
+        """An upload link adds files under unique names, and cannot read or replace existing
+        files.
+        """
         for closed in (False, True):
             if closed:
                 self.close_grid()
@@ -294,7 +302,7 @@ class Adding(SharesCase):
                 self.assertTrue(status == 405 or body == page, (method, target, status))
             self.assertEqual(self.ask(link[:-1], "PUT", b"x")[0], 400)
             self.assertEqual(self.ask(f"{link}a/b", "PUT", b"x")[0], 400)
-            # Where such a file were, nobody could upload a large one, nor see why.
+            # A file with this reserved name would break large uploads without explanation.
             self.assertEqual(self.ask(link + UPLOADS, "PUT", b"x")[0], 400)
         who = [one.who for one in self.run_(self.history(f"{folder}/scan .tar.gz"))]
         self.assertEqual([one[:7] for one in who], ["@share-"])
@@ -318,7 +326,7 @@ class Adding(SharesCase):
         return [one async for one in self.operator.history(path)]
 
     def test_heads_decide(self) -> None:
-        """What a gateway may ask for who has a link is what the link is for."""
+        """The heads limit a gateway that acts for an upload link to adding files."""
         link = self.link("/home/ann/trip", upload=True)
         holder = self.gateway.acting_for(f"link:{link.split('/')[2]}")
         for work in (
@@ -339,5 +347,5 @@ class Adding(SharesCase):
         self.assertEqual(self.run_(holder.list_page("/home/ann/trip")), ([], None))
         link = self.link("/", upload=True)
         holder = self.gateway.acting_for(f"link:{link.split('/')[2]}")
-        with self.assertRaises(NotPermitted):  # it tells of files
+        with self.assertRaises(NotPermitted):  # events would reveal file names
             self.run_(holder.events())

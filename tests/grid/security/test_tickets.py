@@ -1,4 +1,4 @@
-"""Where the grid has grants, chunk servers serve clients only with a ticket of the leading head."""
+"""Test tickets, which chunk servers require from clients whenever the grid has grants."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ SMALL = 1000
 
 
 class TicketsCase(HeadsCase):
-    """Periods are short, and there is a new secret after three of them."""
+    """A grid with short ticket periods, whose secret rotates every three periods."""
 
     settings = {"ticket_seconds": PERIOD}
     is_open = False
@@ -48,14 +48,16 @@ class TicketsCase(HeadsCase):
         super().tearDown()
 
     def grant(self) -> None:
-        """Everybody may do what he could do before; and chunk servers have heard of it."""
+        """Grant all users "change" on the root, and wait until the chunk servers require
+        tickets.
+        """
         self.run_(self.operator.grant("*", "change", "/"))
         self.grid.advance(2)
 
     def ask(
         self, request: Message, chunk: PlacedChunk, client: GridClient | None = None
     ) -> Message:
-        """What a chunk server answers to a client that speaks to it directly."""
+        """Send a request directly to a chunk server, and return the reply."""
         pool = (client or self.client).access.pool
         address = Address.parse(chunk.replicas[0].address)
         return self.run_(pool.ask(address, request, Message, timeout_seconds=5.0))
@@ -63,7 +65,7 @@ class TicketsCase(HeadsCase):
     def refused(
         self, request: Message, chunk: PlacedChunk, client: GridClient | None = None
     ) -> str:
-        """Why it does not do what it is asked for."""
+        """Assert that a chunk server refuses a request's ticket, and return the error message."""
         with self.assertRaises(TicketRefused) as caught:
             self.ask(request, chunk, client)
         return str(caught.exception)
@@ -74,7 +76,7 @@ def read(chunk: PlacedChunk, ticket: bytes) -> wire.ReadChunk:
 
 
 class Refused(TicketsCase):
-    """A client speaks to chunk servers as it likes."""
+    """Requests that a client sends directly to chunk servers without a valid ticket."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -84,7 +86,7 @@ class Refused(TicketsCase):
         (self.small,) = self.manifest("/small").chunks
 
     def test_without(self) -> None:
-        """Nobody walks through the chunks without asking a head: not in any way."""
+        """A chunk server refuses every kind of chunk request that has no ticket."""
         chunk_id = self.one.chunk.id
         for request in (
             read(self.one, b""),
@@ -101,7 +103,7 @@ class Refused(TicketsCase):
         self.assertIsInstance(found, TicketRefused)
 
     def test_with_anothers(self) -> None:
-        """A ticket opens one chunk to one client, and lets nobody write."""
+        """A read ticket is valid for one chunk and one client, and does not allow writing."""
         ticket = self.one.ticket
         self.ask(read(self.one, ticket), self.one)
         self.assertIn(
@@ -114,7 +116,7 @@ class Refused(TicketsCase):
         self.assertIn("not valid for this request", self.refused(write, self.one))
 
     def test_ended(self) -> None:
-        """It serves for one period at least, and two at most."""
+        """A ticket is valid for at least one period and at most two."""
         self.grid.advance(0.9 * PERIOD)
         self.ask(read(self.one, self.one.ticket), self.one)
         self.grid.advance(1.2 * PERIOD)
@@ -125,7 +127,7 @@ class FirstGrant(TicketsCase):
     is_open = True
 
     def test_while_much_expires(self) -> None:
-        """Nobody waits for his ticket until a trash with millions of files is empty."""
+        """Tickets are issued after the first grant even while trash expiry is busy."""
 
         async def turn(expiry: Expiry) -> None:
             await Deferred()
@@ -139,7 +141,7 @@ class FirstGrant(TicketsCase):
 
 
 class GoingOn(TicketsCase):
-    """Users notice nothing."""
+    """Ticket expiry and renewal, which are invisible to users."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -148,14 +150,16 @@ class GoingOn(TicketsCase):
         self.opened = self.run_(self.client.open_read("/large"))
 
     def read_on(self, between: Callable[[int], object]) -> None:
-        """The open file, a part of each chunk at a time."""
+        """Read a few bytes from each chunk of the open file, calling ``between`` after each
+        read.
+        """
         for number in range(8):
             at = number * CHUNK
             self.assertEqual(self.run_(self.opened.pread(at, 5)), self.data[at : at + 5])
             between(number)
 
     def questions(self) -> list[str]:
-        """What heads will be asked by clients."""
+        """Return a list that records the type of each later client request to the heads."""
         asked: list[str] = []
         call = session.Session.call
 
@@ -167,14 +171,16 @@ class GoingOn(TicketsCase):
         return asked
 
     def test_long_read(self) -> None:
-        """Who reads for long gets new tickets, with one question to the head for each period."""
+        """A long read renews its tickets with at most one request to the head per period."""
         asked = self.questions()
         self.read_on(lambda _: self.grid.advance(0.5 * PERIOD))
         self.assertLessEqual(asked.count("Manifest"), 4)
         self.assertEqual(asked.count("Complain"), 0)
 
     def test_asleep(self) -> None:
-        """A client sleeps long, with a file open and places for new chunks, and goes on."""
+        """A client with an open file and cached allocations keeps working after a long idle
+        time.
+        """
         self.put("/small", b"before")
         self.grid.advance(10 * PERIOD)
         self.read_on(lambda _: None)
@@ -182,7 +188,7 @@ class GoingOn(TicketsCase):
         self.put("/again", self.data)
 
     def test_slow_upload(self) -> None:
-        """Tickets end while a file is being written, whose places were asked for ahead."""
+        """A slow upload succeeds even though the tickets of its early allocations expire."""
         upload = self.run_(self.client.open_write("/slow"))
         for start in range(0, len(self.data), CHUNK):
             self.run_(upload.write(self.data[start : start + CHUNK]))
@@ -191,7 +197,7 @@ class GoingOn(TicketsCase):
         self.assertEqual(self.read("/slow"), self.data)
 
     def test_leader_dies(self) -> None:
-        """The next one goes on with the same secrets and periods: no ticket ends by that."""
+        """A failover invalidates no tickets, because the next leader uses the same secrets."""
         asked = self.questions()
         self.read_on(lambda number: self.leader().kill() if number == 3 else None)
         self.assertEqual(asked, [])
@@ -201,7 +207,7 @@ class GoingOn(TicketsCase):
         self.assertEqual(asked.count("Manifest"), 1)
 
     def test_no_heads(self) -> None:
-        """No ticket ends as long as no head leads, also where a chunk server starts meanwhile."""
+        """Tickets do not expire while there is no leader, even if a chunk server restarts."""
         (ticket,) = {one.ticket for one in self.manifest("/large").chunks[:1]}
         chunk = self.manifest("/large").chunks[0]
         for head in self.grid.heads:
@@ -217,9 +223,11 @@ class GoingOn(TicketsCase):
             self.grid.wait(head.start())
 
     def test_cut_off(self) -> None:
-        """A chunk server that hears no head serves whoever has a ticket, for as long as it knows
-        the secret; and it learns from tickets how late it is."""
-        self.grid.advance(PERIOD)  # by then it has been told the next secret
+        """A chunk server cut off from the heads accepts tickets for as long as it knows the secret.
+
+        It learns the current period from the tickets that it sees.
+        """
+        self.grid.advance(PERIOD)  # until it has received the next secret
         chunk = self.manifest("/large").chunks[0]
         server = chunk.replicas[0].server
         for head in self.grid.heads:
@@ -238,7 +246,7 @@ class GoingOn(TicketsCase):
         self.assertEqual(self.read("/large"), self.data)
 
     def test_long_check(self) -> None:
-        """Chunks that waited long until they were read back get new tickets."""
+        """Fsck renews tickets that expire while chunks are waiting to be verified."""
         waits = [3 * PERIOD]
 
         async def late(*asked: Any, **how: Any) -> Any:
@@ -253,7 +261,7 @@ class GoingOn(TicketsCase):
         self.assertEqual((found, checker.summary.chunks), ([], 8))
 
     def test_check_of_a_folder(self) -> None:
-        """Who may read a folder may have it checked, though not told what is wrong elsewhere."""
+        """A user who can read only one folder can run fsck on that folder."""
         self.run_(self.operator.mkdir("/d"))
         self.run_(self.operator.write_bytes("/d/f", self.data))
         self.run_(self.operator.grant("client-2", "read", "/d"))
@@ -266,7 +274,7 @@ class GoingOn(TicketsCase):
         self.run_(other.close())
 
     def test_right_taken_away(self) -> None:
-        """Tickets end with the next heartbeat; who has rights notices nothing."""
+        """Revoking a grant expires tickets at the next heartbeat, without affecting other users."""
         self.run_(self.operator.grant("client-2", "read", "/"))
         self.run_(self.operator.grant("client-1", "change", "/"))
         other = self.new_client("client-2")
@@ -275,19 +283,19 @@ class GoingOn(TicketsCase):
         self.assertEqual(self.run_(theirs.pread(0, 5)), self.data[:5])
         self.run_(self.operator.revoke_grant("client-2", "/"))
         self.grid.advance(2)
-        with self.assertRaises(ContentCollected):  # as of any content that it may not see
+        with self.assertRaises(ContentCollected):  # as for any content that it may not see
             self.run_(theirs.pread(CHUNK, 5))
         self.read_on(lambda _: None)
         self.run_(other.close())
 
 
 class Grants(TicketsCase):
-    """Tickets are needed as long as anything is granted."""
+    """Tickets are required only while the grid has at least one grant."""
 
     is_open = True
 
     def test_come_and_go(self) -> None:
-        """With a file open; chunk servers hear of it with their next heartbeats."""
+        """An open file stays readable as the first grant is added and the last one is removed."""
         data = content(3 * CHUNK)
         self.put("/f", data)
         opened = self.run_(self.client.open_read("/f"))
@@ -304,7 +312,9 @@ class Grants(TicketsCase):
         self.assertEqual(self.run_(opened.pread(0, len(data))), data)
 
     def test_earlier_chunk_server(self) -> None:
-        """It knows no tickets, and would make all grants worthless: status says so."""
+        """The status warns about a chunk server of an earlier release that does not check
+        tickets.
+        """
         load = ChunkServer._load
 
         def earlier(server: ChunkServer) -> wire.Load:
@@ -321,7 +331,9 @@ class Grants(TicketsCase):
         self.assertIn("chunk-2 does not enforce grants", warning)
 
     def test_first_release(self) -> None:
-        """Its clients go on without grants; with them the head says what to install."""
+        """A 0.1.0 client works without grants, and gets an error that asks for an upgrade with
+        them.
+        """
 
         def hello(identity: Identity, **more: Any) -> frame_pb2.Hello:
             said = hello_of(identity, **more)
