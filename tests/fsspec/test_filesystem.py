@@ -1,4 +1,4 @@
-"""What a grid does for fsspec beyond its own tests."""
+"""Tests for the fsspec file system, beyond fsspec's conformance tests."""
 
 from __future__ import annotations
 
@@ -23,14 +23,16 @@ from tests.grid.case import CHUNK, content
 
 class EntryPoints(SynchronousTestCase):
     def test_found(self) -> None:
-        """Whoever has FileGrid needs no import of it for ``filegrid:///path``."""
+        """Entry points make ``filegrid:///path`` work without importing FileGrid."""
         self.assertIs(get_filesystem_class("filegrid"), filesystem.GridFileSystem)
         self.assertIs(get_upath_class("filegrid"), GridPath)
 
 
 class Contents(FileSystemCase):
     def test_ranges(self) -> None:
-        """Any ranges of any files come back together, with what is wrong with some of them."""
+        """``cat_ranges`` reads ranges of several files at once, and returns or raises per-range
+        errors.
+        """
         data = content(2 * CHUNK + 5)
         self.fs.pipe({"/a/one": data, "/b/c/two": b"abcdef"})
         paths = ["/a/one", "filegrid:///b/c/two", "/a/one", "/b/c/two", "/no", "/b/c/two"]
@@ -45,8 +47,9 @@ class Contents(FileSystemCase):
         self.assertEqual(self.fs.cat("/b", recursive=True), two)
 
     def test_modes(self) -> None:
-        """Files are made, appended to and read as text, through caches and compressed, and appear
-        only where no exception came."""
+        """Append mode, text mode, caching and compression work, and an exception prevents
+        publishing.
+        """
         fs = self.fs
         with fs.open("/new/log", "ab") as file:
             file.write(b"one\n")
@@ -70,7 +73,7 @@ class Contents(FileSystemCase):
             fs.open("/x.gz", "r+b")
 
     def test_open_file_travels(self) -> None:
-        """Whoever gets an open file goes on where it was, in the same version."""
+        """An unpickled open file continues at the same position in the same version."""
         self.fs.pipe_file("/f", b"0123456789")
         with self.fs.open("/f") as file:
             file.seek(4)
@@ -81,7 +84,7 @@ class Contents(FileSystemCase):
         self.assertEqual(pickle.loads(sent).read(), b"456789")
 
     def test_transaction(self) -> None:
-        """Files of a transaction appear at its end, or not at all."""
+        """The files of a transaction appear when it ends, or not at all if it fails."""
         fs = self.fs
         with fs.transaction:
             fs.pipe_file("/t/a", b"1")
@@ -97,7 +100,7 @@ class Contents(FileSystemCase):
         self.assertEqual((fs.cat("/t/a"), fs.find("/t")), (b"1", ["/t/a", "/t/b"]))
 
     def test_transfers(self) -> None:
-        """Files of this machine, and file objects, go in and out."""
+        """``put_file`` uploads a local file, and ``get_file`` downloads to a file object."""
         local, target = Path(self.mktemp()), io.BytesIO()
         local.write_bytes(b"local")
         self.fs.put_file(local, "/new/f")
@@ -113,7 +116,7 @@ class Names(FileSystemCase):
         self.fs.pipe({"/a/f": b"123", "/a/b/g": b"4567"})
 
     def test_info(self) -> None:
-        """What is told of a file, and that it changes with its contents."""
+        """``info`` describes a file, and ``ukey`` changes with its contents."""
         fs = self.fs
         info = fs.info("filegrid://a/f")
         self.assertEqual((info["name"], info["type"], info["size"]), ("/a/f", "file", 3))
@@ -125,7 +128,9 @@ class Names(FileSystemCase):
         self.assertNotEqual(fs.ukey("/a/f"), before)
 
     def test_links(self) -> None:
-        """Links count as what they lead to; one that leads nowhere is there all the same."""
+        """A link is listed with its target's type and size, and a broken link is listed as a
+        link.
+        """
         for path, target in (("/a/link", b"f"), ("/a/lost", b"no")):
             attributes = Attributes(link=target)
             ingest = FileWriter(
@@ -143,7 +148,9 @@ class Names(FileSystemCase):
         self.assertEqual(self.fs.info("/a/link")["destination"], "f")
 
     def test_find(self) -> None:
-        """Names are found as deep as one wants; a grid that does not answer is no empty one."""
+        """``find`` honours ``maxdepth``, and an unreachable grid raises an error instead of
+        appearing empty.
+        """
         fs = self.fs
         self.assertEqual(fs.find("/"), ["/a/b/g", "/a/f"])
         self.assertEqual(fs.find("/a", maxdepth=1, withdirs=True), ["/a", "/a/b", "/a/f"])
@@ -160,7 +167,7 @@ class Names(FileSystemCase):
                 look("/a/f")
 
     def test_move(self) -> None:
-        """A file or folder moves in one step, keeping its version, also into a folder."""
+        """``mv`` renames a file or folder atomically, also into a folder, and keeps its version."""
         fs = self.fs
         key = fs.ukey("/a/f")
         fs.mv("/a/f", "/new/folder/")
@@ -171,8 +178,9 @@ class Names(FileSystemCase):
         self.assertFalse(fs.exists("/other"))
 
     def test_move_some(self) -> None:
-        """Of what was not copied nothing is removed: neither what lies too deep, nor what came
-        meanwhile."""
+        """A partial move keeps the files that are beyond ``maxdepth`` or were created during the
+        move.
+        """
         fs = self.fs
         fs.pipe("/a/b/deep/h", b"h")
         fs.mv("/a", "/new/", recursive=True, maxdepth=2)
@@ -189,11 +197,13 @@ class Names(FileSystemCase):
         self.assertEqual(fs.find("/new"), ["/new/a/b/late"])
         patch.restore()
         fs.pipe({"/some/x[1]": b"", "/some/x1": b""})
-        fs.mv(["/some/x[1]"], ["/new/x"])  # names, and no patterns
+        fs.mv(["/some/x[1]"], ["/new/x"])  # literal names, not patterns
         self.assertEqual(fs.find("/some"), ["/some/x1"])
 
     def test_path_objects(self) -> None:
-        """Paths may be objects of pathlib; what is no path is refused by what it is."""
+        """pathlib objects are accepted as paths, and other types raise a TypeError that names the
+        type.
+        """
         fs, top = self.fs, PurePosixPath("/p")
         f, g = top / "f", top / "g"
         fs.pipe(f, b"one")
@@ -230,7 +240,7 @@ class Names(FileSystemCase):
                 fs.info(wrong)
 
     def test_remove(self) -> None:
-        """Folders are removed with what is in them only on purpose."""
+        """A non-empty folder is not removed without ``recursive``, and ``rmdir`` rejects a file."""
         with self.assertRaises(FolderNotEmpty):
             self.fs.rm("/a")
         with self.assertRaises(NotAFolder):

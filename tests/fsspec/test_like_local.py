@@ -49,7 +49,7 @@ class Side:
 
 
 class Recorder(LocalFileSystem):
-    """The local file system, which records the files that `copy` would copy."""
+    """A local file system that records the files that `copy` would copy."""
 
     cachable = False
 
@@ -99,7 +99,9 @@ class LikeLocal(FileSystemCase):
     @example(set(FILES), (["d/1.csv", "d/2.csv"], ["d/2.csv", "new/x"]), (False, None))
     @example(set(FILES), (["d/1.csv", "d/2.csv"], ["d/2.csv", "d/1.csv"]), (False, None))
     def test_move(self, tree, paths, depth):
-        """Files arrive where a local `copy` puts them, all at once. A failure loses no source."""
+        """``mv`` puts files where a local `copy` would, as if simultaneously, and a failure loses
+        no source.
+        """
         local, grid = self.sides(tree)
         (source, target), (recursive, maxdepth) = paths, depth
         if source in FOLDERS and maxdepth is None:
@@ -138,7 +140,7 @@ class LikeLocal(FileSystemCase):
     @example("d/r[1].txt", "mv")
     @example("d/r[1].txt", "cat")
     def test_existing_path(self, path, verb):
-        """A path that exists is not a pattern."""
+        """A path that exists is not treated as a glob pattern."""
         results = []
         for side in self.sides(FILES):
             if verb == "rm":

@@ -1,6 +1,6 @@
-"""What programs are told of what no grid has: hard links, devices, other owners.
+"""Tests for the errors about features that a grid lacks: hard links, devices and file owners.
 
-The POSIX suite has more such cases; the kernel answers those by itself, by what it knows of names.
+The POSIX suite has more such cases, which the kernel answers itself from its own name lookups.
 """
 
 from __future__ import annotations
@@ -30,9 +30,10 @@ class NotThere(TreeCase):
             work(*arguments)
         self.assertEqual(caught.exception.errno, number, arguments)
 
-    def test_kinds(self) -> None:
-        """Hard links, FIFOs, devices and sockets are refused as by file systems without them, and
-        nothing is left of them; mknod(2) of a file makes one."""
+    def test_unsupported_file_types(self) -> None:
+        """Hard links, FIFOs, devices and sockets fail with EPERM and leave nothing behind; mknod(2)
+        can create a regular file.
+        """
         self.refused(errno.EPERM, self.operations.link, "/g", "/f")
         for kind in (stat.S_IFIFO, stat.S_IFCHR, stat.S_IFBLK, stat.S_IFSOCK):
             self.refused(errno.EPERM, self.operations.mknod, "/g", kind | 0o644, 0)
@@ -42,7 +43,7 @@ class NotThere(TreeCase):
         self.assertEqual((found["st_mode"], found["st_size"]), (stat.S_IFREG | 0o640, 0))
 
     def test_owners(self) -> None:
-        """All belongs to who has mounted it, who may say so again, and nothing else."""
+        """``chown`` accepts only the user and group of the mounting process."""
         user, group = os.getuid(), os.getgid()
         for same in ((user, group), (user, -1), (-1, group), (-1, -1)):
             self.assertEqual(self.operations.chown("/f", *same), 0)

@@ -38,13 +38,15 @@ class Listings(SynchronousTestCase):
                 number += 1
         return found
 
-    def test_whole(self) -> None:
-        """All pages come in order, and what is not in the grid yet comes last."""
+    def test_all_pages(self) -> None:
+        """All pages are listed in order, followed by the unpublished files."""
         self.assertEqual(self.names(0), ["a", "b", "d", "e", "new"])
         self.assertEqual(self.asked, ["", "b", "c"])
 
-    def test_goes_on_anywhere(self) -> None:
-        """Whoever goes on in a page does not ask again; who goes back begins anew."""
+    def test_resume_and_rewind(self) -> None:
+        """Resuming within the current page fetches nothing, and seeking backwards restarts the
+        listing.
+        """
         self.assertEqual(self.names(3), ["e", "new"])
         self.assertEqual(self.names(5), [])
         self.assertEqual(self.asked, ["", "b", "c"])
@@ -52,7 +54,7 @@ class Listings(SynchronousTestCase):
         self.assertEqual(self.asked[3:], ["", "b", "c"])
 
     def test_after_an_error(self) -> None:
-        """A page that could not be fetched is the next one all the same."""
+        """A page that failed to load is retried, not skipped."""
         self.assertTrue(self.successResultOf(Deferred.fromCoroutine(self.listing.load(0))))
         self.is_away = True
         self.failureResultOf(Deferred.fromCoroutine(self.listing.load(2)), Unavailable)

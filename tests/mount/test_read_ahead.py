@@ -15,7 +15,7 @@ MIB = 1024 * 1024
 
 
 class _Slow:
-    """A file whose bytes come when the test says so."""
+    """A fake file whose reads complete when the test calls `come`."""
 
     stat = SimpleNamespace(size=100 * MIB)
 
@@ -37,7 +37,7 @@ class _Slow:
 
 class Reading(SynchronousTestCase):
     def test_many_readers(self) -> None:
-        """Who is read to loses his place when many others begin to read, and no byte."""
+        """A read still returns all of its bytes if many other readers evict its read-ahead."""
         ahead, file = ReadAhead(), _Slow()
 
         def read(one: _Slow, offset: int) -> Deferred[Any]:

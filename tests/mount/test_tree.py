@@ -1,4 +1,4 @@
-"""Tests for :mod:`filegrid.mount.tree`: what the kernel may ask, over a simulated grid."""
+"""Tests for :mod:`filegrid.mount.tree`: the kernel's requests, on a simulated grid."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class TreeCase(GridCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # until the heads have agreed on the last level
+        self.grid.advance(2)  # until the heads agree on their features
         if self.top != "/":
             self.run_(self.client.mkdir(self.top, parents=True))
         self.tree = MountTree(self.client, self.top)
@@ -48,7 +48,7 @@ class Looking(TreeCase):
     top = "/a/b"
 
     def test_below_a_folder(self) -> None:
-        """The mount shows what is in one folder, and has paths of its own."""
+        """A mounted subfolder shows only its own contents, with paths relative to it."""
         self.put("/a/b/f", b"123")
         self.put("/a/beside", b"")
         self.run_(self.client.mkdir("/a/b/c"))
@@ -60,7 +60,7 @@ class Looking(TreeCase):
             self.run_(MountTree(self.client, "/a/b/f").start())
 
     def test_changes_of_others(self) -> None:
-        """What was seen is not asked for again until somebody changes it."""
+        """Attributes and missing paths are cached until another client changes them."""
         self.grid.advance(1)
         self.put("/a/b/f", b"123")
         self.assertEqual(self.size("/f"), 3)
@@ -76,12 +76,13 @@ class Looking(TreeCase):
         self.run_(self.other.rename("/a/e", "/a/b/d"))
         self.grid.advance(1)
         self.assertEqual((self.size("/f"), self.size("/d/g")), (5, 1))
-        # Programs that look at the time of a folder see that it holds another name.
+        # The folder's modification time shows that it has a new entry.
         self.assertGreater(self.run_(self.tree.stat("/")).modified_ns or 0, before)
 
     def test_new_folder(self) -> None:
-        """Nobody asks what is in a folder that was just made here, until others put something
-        there; nor what was said of a file before more is said."""
+        """A folder created through the mount needs no lookups, even to set attributes, until
+        another client writes to it.
+        """
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
         unasked = self.patch(self.client.access.lookups, "find", self.fail)
@@ -102,7 +103,7 @@ class Looking(TreeCase):
         self.assertEqual(self.run_(self.client.stat("/a/b/new/g")).modified_ns, 1)
 
     def test_busy_new_folder(self) -> None:
-        """However much others do in a folder that was made here, little of it is kept in mind."""
+        """The cache stays bounded however many files other clients create in a new folder."""
         self.grid.advance(1)
         self.run_(self.tree.make_folder("/new", 0o755))
         self.patch(attribute_cache, "MAX_CACHED_PATHS", 3)
@@ -114,7 +115,7 @@ class Looking(TreeCase):
         self.assertEqual([self.size(f"/new/{number}") for number in (0, 8, 9)], [1, 1, None])
 
     def test_attributes(self) -> None:
-        """What stat(2) says is the same at every look."""
+        """The stat(2) attributes of a file are stable, and inode numbers differ between paths."""
         self.put("/a/b/f", b"123")
         stat = self.run_(self.tree.stat("/f"))
         found = attributes(stat, "/f", 1000, 100)
@@ -123,9 +124,9 @@ class Looking(TreeCase):
         self.assertNotEqual(found["st_ino"], attributes(stat, "/g", 1000, 100)["st_ino"])
 
     def test_names_that_cannot_be(self) -> None:
-        """Names that no grid has are refused by what is wrong with them."""
+        """An overlong name gives ENAMETOOLONG, and a name that is not UTF-8 gives EILSEQ."""
         self.grid.advance(1)
-        self.run_(self.tree.make_folder("/new", 0o755))  # in which nothing is looked for
+        self.run_(self.tree.make_folder("/new", 0o755))  # needs no lookups
         for name, expected in (("x" * 256, errno.ENAMETOOLONG), ("\udcff", errno.EILSEQ)):
             for path in (f"/{name}", f"/new/{name}"):
                 error = self.failureResultOf(self.begin(self.tree.stat(path))).value
@@ -134,7 +135,9 @@ class Looking(TreeCase):
 
 class Reading(TreeCase):
     def test_any_order(self) -> None:
-        """Every byte comes back, read forward, backward, beside each other and past the end."""
+        """Concurrent reads return the right bytes in forward, reverse and interleaved order, and
+        past the end.
+        """
         data = content(9 * CHUNK + 123)
         self.put("/f", data)
         file, is_kept = self.run_(self.tree.open("/f"))
@@ -148,7 +151,9 @@ class Reading(TreeCase):
         self.run_(self.tree.release(file))
 
     def test_one_version(self) -> None:
-        """An open file stays the version that it is; whoever opens it later gets the next one."""
+        """An open file keeps its version after it is replaced, and a later open gets the new
+        version.
+        """
         self.put("/f", b"old")
         file, _ = self.run_(self.tree.open("/f"))
         self.run_(self.other.write_bytes("/f", b"newer", overwrite=True))
@@ -167,7 +172,9 @@ class Heads(TreeCase):
     health = 3
 
     def test_leader_that_says_nothing(self) -> None:
-        """What others change is seen soon, also where the head that tells of changes is cut off."""
+        """Other clients' changes appear promptly even if the head that sends the change feed is
+        partitioned.
+        """
         self.put("/f", b"123")
         self.grid.advance(1)
         self.assertEqual((self.size("/f"), self.size("/g")), (3, None))
@@ -180,7 +187,7 @@ class Heads(TreeCase):
         self.tree.changed = lambda path, **choices: told.append(path)
         file, _ = self.run_(self.tree.open("/f"))
         self.run_(self.tree.release(file))
-        self.assertEqual((self.size("/f"), told), (5, ["/f"]))  # whoever opens it sees that first
+        self.assertEqual((self.size("/f"), told), (5, ["/f"]))  # open refreshes the cache
         self.run_(self.other.append("/f", b"6"))
         self.grid.advance(10)
         self.assertEqual((self.size("/f"), self.size("/g")), (6, 1))

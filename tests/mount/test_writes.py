@@ -1,4 +1,4 @@
-"""Files that are written through a mount, over a simulated grid."""
+"""Tests for writing files through a mount, on a simulated grid."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Changing(TreeCase):
         self.run_(self.tree.release(file))
 
     def others(self, path: str) -> Stat | None:
-        """As somebody else sees it."""
+        """Return the file's Stat as another client sees it, or None if it is missing."""
         try:
             return self.run_(self.other.stat(path))
         except FileNotFoundError:
@@ -54,7 +54,9 @@ class Changing(TreeCase):
 
 class NewFiles(Changing):
     def test_appears_when_it_is_closed(self) -> None:
-        """Who writes sees it at once, and others once it is whole, with its mode and time."""
+        """The writer sees a new file immediately; other clients see it, with its mode and time,
+        once it is published.
+        """
         file = self.create("/f", b"123")
         self.assertEqual((self.size("/f"), self.names("/")), (3, ["f"]))
         self.assertIsNone(self.others("/f"))
@@ -74,7 +76,7 @@ class NewFiles(Changing):
         self.assertEqual(self.names("/"), ["f"])
 
     def test_streamed(self) -> None:
-        """A long file leaves while it is written, and can be read and changed all the same."""
+        """A large file is uploaded while it is written, and can still be read and modified."""
         data = content(8 * CHUNK + 100)
         file = self.create("/f")
         for start in range(0, len(data), 100_000):
@@ -90,7 +92,9 @@ class NewFiles(Changing):
         self.assertEqual(self.read("/f"), b"header" + data[6:])
 
     def test_far_too_long(self) -> None:
-        """More zeros than there is room for are refused at once, and the file stays as it was."""
+        """Extending a file beyond the free space fails immediately and leaves the file
+        unchanged.
+        """
         file = self.create("/f", b"123")
         for work in (file.truncate(2**63 - 1), file.write(b"4", 2**62)):
             with self.assertRaises(NoSpace):
@@ -99,7 +103,7 @@ class NewFiles(Changing):
         self.assertEqual(self.read("/f"), b"123")
 
     def test_emptied_again(self) -> None:
-        """An empty file that is emptied gets a new time, on which `make` relies."""
+        """Truncating an empty file updates its modification time, which `make` relies on."""
         self.put("/stamp", b"")
         self.run_(self.tree.set_attributes("/stamp", modified_ns=1))
         self.close(self.open("/stamp"))
@@ -108,7 +112,9 @@ class NewFiles(Changing):
         self.assertGreater(self.run_(self.other.stat("/stamp")).modified_ns or 0, 1)
 
     def test_made_by_two(self) -> None:
-        """Of two who must be the first only one is; with O_TRUNC the last to close wins."""
+        """If another client creates the file first, an exclusive create fails; with O_TRUNC, the
+        last to close wins.
+        """
         one = self.create("/a", b"1", is_exclusive=True)
         another = self.create("/b", b"1", truncate=True)
         for path in ("/a", "/b"):
@@ -143,7 +149,9 @@ class NewFiles(Changing):
         self.assertIsNone(self.size("/f"))
 
     def test_created_elsewhere_while_empty(self) -> None:
-        """A new file without data becomes the file that another client has created meanwhile."""
+        """A new, still empty file adopts the file that another client has created in the
+        meantime.
+        """
         file = self.create("/f")
         self.run_(self.other.write_bytes("/f", b"theirs"))
         self.grid.advance(1)
@@ -166,8 +174,10 @@ class NewFiles(Changing):
             self.assertEqual(self.read(path), b"theirs")
 
     def test_times(self) -> None:
-        """What has come with an old time is new all the same, for programs that make backups; and
-        closing a file changes no time, as git remembers those that it had before."""
+        """The ctime advances even if the mtime is set back, and closing a file changes neither.
+
+        Backup programs rely on the first, and git on the second.
+        """
         file = self.create("/f", b"123")
         self.run_(self.tree.set_attributes("/f", modified_ns=5))
         before = self.times("/f")
@@ -187,13 +197,12 @@ class NewFiles(Changing):
             self.assertGreater(self.times(path)[1], before[1])
 
     def times(self, path: str) -> tuple[int, int]:
-        """When it was modified, and changed at all."""
+        """Return the file's mtime and ctime."""
         found = attributes(self.run_(self.tree.stat(path)), path, 0, 0)
         return found["st_mtime"], found["st_ctime"]
 
     def test_empty_one(self) -> None:
-        """Two who write to a file that was empty do not replace each other's bytes unseen, unless
-        they said that they want nothing of what is there."""
+        """Concurrent writes to an empty file conflict, unless the file was opened with O_TRUNC."""
         for path, truncate in (("/f", False), ("/g", True)):
             self.put(path, b"")
             file = self.open(path, truncate=truncate)
@@ -210,8 +219,9 @@ class NewFiles(Changing):
 
 class Middle(Changing):
     def test_random(self) -> None:
-        """Whatever is read, written, cut off, published and opened again, in any order, it is what
-        a file of this machine would hold."""
+        """After any sequence of reads, writes, truncations, publishes and reopens, the file matches
+        a bytearray.
+        """
         for seed in range(4):
             self.use(random.Random(seed), f"/f{seed}", steps=60)
 
@@ -220,7 +230,7 @@ class Middle(Changing):
         file = self.create(path)
         for _ in range(steps):
             size = len(expected)
-            ends = rng.randrange(5) * CHUNK  # of a chunk
+            ends = rng.randrange(5) * CHUNK  # a chunk boundary
             offset = rng.choice([size, rng.randrange(size + 1), rng.randrange(5 * CHUNK), ends])
             length = rng.choice([5, 4096, BLOCK_BYTES, rng.randrange(2 * CHUNK)])
             match rng.randrange(8):
@@ -246,8 +256,9 @@ class Middle(Changing):
         self.assertEqual(self.read(path), expected)
 
     def test_keeps_other_chunks(self) -> None:
-        """A change in the middle writes the chunks that it touches, and no others; what was there
-        before somebody began to change it stays in the trash, what came between does not."""
+        """An edit rewrites only the chunks that it touches, and only the original version goes to
+        the trash.
+        """
         data = content(5 * CHUNK + 10)
         self.put("/f", data)
         before = [one.chunk.id for one in self.manifest("/f").chunks]
@@ -264,7 +275,7 @@ class Middle(Changing):
         self.assertEqual(self.thrown(), [len(data)])
 
     def thrown(self) -> list[int]:
-        """How long the files in the trash are."""
+        """Return the sizes of the files in the trash."""
         self.grid.advance(5)
 
         async def listed() -> list[int]:
@@ -273,8 +284,9 @@ class Middle(Changing):
         return self.run_(listed())
 
     def test_trash_after_appending(self) -> None:
-        """What others wrote is in the trash once we change it, also where we, or they, have only
-        appended before."""
+        """Overwriting another client's data moves the old version to the trash, even after appends
+        by either client.
+        """
         self.put("/f", b"12345")
         file = self.open("/f")
         for data, offset in ((b"67", 5), (b"x", 0), (b"y", 0)):
@@ -288,8 +300,7 @@ class Middle(Changing):
         self.assertEqual(self.thrown(), [7, 10])
 
     def test_end_that_cannot_be_read(self) -> None:
-        """An append that fails, as the last chunk could not be read to be written anew, leaves out
-        nothing when it is tried again."""
+        """If an append fails because the last chunk cannot be read, the retry loses no data."""
         old, new = content(CHUNK // 8), content(3 * CHUNK, seed=2)
         self.put("/f", old)
         file = self.open("/f")
@@ -304,8 +315,9 @@ class Middle(Changing):
         raise Unavailable("no server answers")
 
     def test_changed_by_two(self) -> None:
-        """What is based on a version that somebody has replaced is refused, never mixed; what is
-        all new takes its place. That only its mode was changed is nobody's loss."""
+        """Edits to a replaced or removed version conflict, but a full rewrite succeeds, and a mode
+        change is no conflict.
+        """
         self.put("/f", content(3 * CHUNK))
         file = self.open("/f")
         self.run_(file.write(b"mine", 5))
@@ -329,8 +341,9 @@ class Middle(Changing):
         self.assertEqual(self.read("/f"), b"")
 
     def test_grid_away(self) -> None:
-        """Where the grid cannot be reached that is an error after a while, and nothing is lost: it
-        can be published once the grid is back."""
+        """Publishing times out if the grid is unreachable, and the data can be published once it is
+        back.
+        """
         self.client.access.session.timeout_seconds = 3.0
         file = self.create("/f", b"123")
         head = self.grid.heads[0]
@@ -344,8 +357,9 @@ class Middle(Changing):
         self.assertEqual(self.read("/f"), b"123")
 
     def test_no_answer(self) -> None:
-        """Where nobody could say whether a version was published, and it was, the next one follows
-        it: also that of a long file, of which a part is in the grid alone."""
+        """If a publish succeeded without acknowledgement, the next one builds on it, even for a
+        large file that is no longer held locally.
+        """
         session = self.client.access.session
         session.timeout_seconds = 3.0
         change, head = session.change, self.grid.heads[0]
@@ -382,8 +396,9 @@ class Middle(Changing):
             self.assertEqual(self.read(path), expected + b"more", path)
 
     def test_given_up(self) -> None:
-        """What could not be published when a file was closed for the last time is gone, also for
-        the kernel: it must not show its pages to who opens the file next."""
+        """Changes that cannot be published on the last close are dropped, and the kernel's page
+        cache is not reused.
+        """
         self.client.access.session.timeout_seconds = 3.0
         self.put("/f", b"123")
         file = self.open("/f")
@@ -399,7 +414,7 @@ class Middle(Changing):
         self.run_(self.tree.release(file))
 
     def test_no_room_here(self) -> None:
-        """A file that could not be opened to be written anew is not taken for an open one."""
+        """A failed open with O_TRUNC on a full local disk leaves no open-file state behind."""
         self.put("/f", b"old")
         full = self.patch(tempfile, "TemporaryFile", self.fail_to_make)
         with self.assertRaises(NoSpace):
@@ -416,8 +431,9 @@ class Middle(Changing):
 
 class Names(Changing):
     def test_replaced_while_open(self) -> None:
-        """At no time is there no file where one replaces another, also where that is open; who has
-        it open reads on."""
+        """Renaming over an open file is atomic, and the open handle keeps reading the old
+        contents.
+        """
         self.put("/f", b"old")
         self.put("/g", b"new")
         file = self.open("/f")
@@ -432,7 +448,9 @@ class Names(Changing):
         self.run_(self.tree.release(file))
 
     def test_removed_while_open(self) -> None:
-        """Who has it open goes on, to read and to write, and nothing of that comes to the grid."""
+        """A removed file stays readable and writable through its open handle, and is never
+        published.
+        """
         self.put("/f", b"old")
         for file, path in ((self.open("/f"), "/f"), (self.create("/g", b"old"), "/g")):
             self.run_(self.tree.rename(path, f"{path}{HIDDEN}"[:1] + HIDDEN + path[1:]))
@@ -445,7 +463,7 @@ class Names(Changing):
         self.assertEqual(self.names("/"), [])
 
     def test_moved_while_open(self) -> None:
-        """What is written to a file goes where it, or a folder above it, has been moved."""
+        """Writes follow an open file when its folder is renamed."""
         self.run_(self.tree.make_folder("/a", 0o750))
         file = self.create("/a/f", b"1")
         with self.assertRaises(FolderNotEmpty):
@@ -459,7 +477,7 @@ class Names(Changing):
         self.assertEqual(self.run_(self.tree.stat("/b/link")).target, "f")
 
     def test_log_that_grows(self) -> None:
-        """Who follows a file sees what somebody else appends to it."""
+        """An open file sees appends by other clients, even across a restart of the head."""
         self.put("/log", b"one")
         file = self.open("/log")
         self.run_(self.other.append("/log", b"two"))
@@ -469,13 +487,15 @@ class Names(Changing):
         self.grid.heads[0].stop()
         self.grid.advance(4)
         self.grid.heads[0].start()
-        self.run_(self.other.append("/log", b"three"))  # before we ask for changes again
+        self.run_(self.other.append("/log", b"three"))  # before the change feed reconnects
         self.grid.advance(10)
         self.assertEqual(self.run_(file.read(6, 9)), b"three")
         self.run_(self.tree.release(file))
 
     def test_late_answer(self) -> None:
-        """When others change a file before we hear that ours was published, there is theirs."""
+        """Another client's change wins if it happens between our publish and its
+        acknowledgement.
+        """
         session, late = self.client.access.session, Deferred[None]()
         change = session.change
 
@@ -503,8 +523,9 @@ class Names(Changing):
         self.assertEqual(self.size("/f"), 3)
 
     def test_listed_while_open(self) -> None:
-        """A listing has an open file as it is for who writes to it, also where it was begun before:
-        the kernel takes from there where an append goes."""
+        """A listing shows the current size of an open file, even if it began earlier, because the
+        kernel appends at that size.
+        """
         self.put("/f", b"1")
         listing = self.tree.listing("/")
 
@@ -522,14 +543,17 @@ class Names(Changing):
         self.assertEqual((size(), self.read("/f")), (3, b"123"))
 
     def test_name_of_libfuse(self) -> None:
-        """A file that nobody has open may be called as libfuse calls those that are removed."""
+        """A file that is not open can be renamed to a name that looks like libfuse's hidden
+        names.
+        """
         self.put("/f", b"1")
         self.run_(self.tree.rename("/f", f"/{HIDDEN}1"))
         self.assertEqual(self.read(f"/{HIDDEN}1"), b"1")
 
     def test_others_take_the_path(self) -> None:
-        """When others replace, remove or move an open file, its name is taken from it; when we
-        rename it ourselves, or others only say something of it, it stays what it is."""
+        """An open file is detached from its path if another client replaces, removes or moves it,
+        but not after our own rename.
+        """
         told: list[tuple[str, bool]] = []
         self.tree.changed = lambda path, *, replaced=False: told.append((path, replaced))
         for name in "abcde":
@@ -555,7 +579,7 @@ class Names(Changing):
         self.close(files["d"])
         self.assertEqual(self.read("/new"), b"d!")
         self.run_(self.tree.release(files["e"]))
-        files["e"] = self.open("/e")  # before the kernel was told
+        files["e"] = self.open("/e")  # before the kernel is notified
         with self.assertRaises(OSError):
             self.run_(self.tree.set_aside("/e", f"/{HIDDEN}3"))
         for name in "abce":

@@ -1,6 +1,7 @@
-"""Bugs, each planted alone, that a campaign has to find: they show that the checkers can fail.
+"""Deliberate bugs that a campaign must detect, to prove that the checkers can fail.
 
-Each is what somebody might write, or leave out, and breaks a rule on which the promises rest.
+Each bug is planted alone. It is a plausible mistake or omission that breaks a rule behind the
+safety guarantees.
 """
 
 from __future__ import annotations
@@ -92,9 +93,10 @@ Patch: TypeAlias = Callable[[Any, str, Any], object]
 
 @dataclass(frozen=True, kw_only=True)
 class Planted:
-    """A bug, and runs that find it.
+    """A bug and the scenario that detects it.
 
-    :ivar faults: under which it shows soonest; :ivar first_seed: with which it did.
+    :ivar faults: the faults that expose the bug soonest.
+    :ivar first_seed: the first seed to try, which has exposed the bug before.
     """
 
     plant: Callable[[Patch], None]
@@ -129,7 +131,7 @@ class Planted:
 
 
 def _unsynced(patch: Patch, *parts: str) -> None:
-    """Files whose paths have one of these parts are never synced."""
+    """Skip the sync of any file whose path contains one of `parts`."""
     real = SimulatedFile.datasync
 
     def datasync(file: SimulatedFile) -> None:
@@ -148,7 +150,7 @@ def _chunks_not_synced(patch: Patch) -> None:
 
 
 def _cache_believed(patch: Patch) -> None:
-    """A start takes what is shown for what is on disk, also after a sync that failed."""
+    """Trust the page cache at startup, even after a failed sync."""
     patch(SimulatedDisk, "settle", lambda disk, path: None)
 
 
@@ -167,7 +169,7 @@ def _committed_by_one(patch: Patch) -> None:
 
 
 def _created_again(patch: Patch) -> None:
-    """The first head makes a grid whenever its disk is empty."""
+    """Let the first head create a new grid whenever its disk is empty."""
     real = startup.open_head
 
     def open_head(*parts: Any, create: bool, **others: Any) -> Head:
@@ -178,7 +180,7 @@ def _created_again(patch: Patch) -> None:
 
 
 def _barrier_not_waited_for(patch: Patch) -> None:
-    """A leader serves before it has applied what others committed."""
+    """Let a new leader serve before it has applied the entries that earlier leaders committed."""
     real = CommitPipeline.propose
 
     async def propose(changes: CommitPipeline, command: Command) -> object:
@@ -192,7 +194,7 @@ def _barrier_not_waited_for(patch: Patch) -> None:
 
 
 def _voters_changed_at_once(patch: Patch) -> None:
-    """The next change of the voters is begun before the one before is committed."""
+    """Start a membership change before the previous one is committed."""
     real = Followers.configure
 
     async def configure(heads: Followers, voters: set[Member]) -> None:
@@ -203,7 +205,7 @@ def _voters_changed_at_once(patch: Patch) -> None:
 
 
 def _empty_mount_points_are_disks(patch: Patch) -> None:
-    """What an unmounted disk leaves behind is taken for the disk."""
+    """Treat the empty mount point of an unmounted disk as the disk."""
 
     def check(volume: Volume) -> DiskHealth:
         capacity_bytes, free_bytes = volume.store.space()
@@ -215,23 +217,23 @@ def _empty_mount_points_are_disks(patch: Patch) -> None:
 
 
 def _full_grids_stay_full(patch: Patch) -> None:
-    """Where heads have no room for new names they take no change at all."""
+    """Reject every change when the heads' disks are full, even one that frees space."""
     kinds = [field.name for field in Command.DESCRIPTOR.oneofs_by_name["change"].fields]
     patch(ledger, "_GROWING", {*kinds} - {"barrier"})
 
 
 def _silence_not_noticed(patch: Patch) -> None:
-    """A connection is there until somebody says that it is not."""
+    """Disable keepalives, so that a dead connection is never detected."""
     patch(Keepalive, "start", lambda pulse: None)
 
 
 def _clients_ask_one_head(patch: Patch) -> None:
-    """They stay with one that leads no more."""
+    """Make clients stay with a head that is no longer the leader."""
     patch(HeadLinks, "learn", lambda heads, address, error: None)
 
 
 def _unasked_votes(patch: Patch) -> None:
-    """A head that is cut off raises its epoch before anybody has said that he would follow."""
+    """Skip the pre-vote, so that a partitioned head raises its epoch without support."""
     real = Bully._run_if_backed
 
     def run(bully: Bully) -> None:
@@ -243,12 +245,12 @@ def _unasked_votes(patch: Patch) -> None:
 
 
 def _deaf_heads_lead(patch: Patch) -> None:
-    """A leader goes on whether it hears the chunk servers or not."""
+    """Keep a head as leader even if it cannot reach the chunk servers."""
     patch(ConnectivityMonitor, "housekeep", lambda _: None)
 
 
 def _deferred_for_good(patch: Patch) -> None:
-    """A head that was told to wait for a better one waits until that one stands."""
+    """Make a head that defers to a better candidate wait for it forever."""
     real = Bully._defer
 
     def defer(bully: Bully, message: Answer) -> None:
@@ -260,12 +262,12 @@ def _deferred_for_good(patch: Patch) -> None:
 
 
 def _full_folders_are_empty(patch: Patch) -> None:
-    """A folder goes with all that others put into it meanwhile."""
+    """Remove a folder as if it were empty, including files that other clients have just added."""
     patch(FolderTree, "is_empty", lambda tree, folder: True)
 
 
 def _versions_ignored(patch: Patch) -> None:
-    """What somebody else changed meanwhile is replaced all the same."""
+    """Skip the version check, so that concurrent changes are overwritten."""
 
     def check_base(files: FileCommands, change: Publish, old: NodeRow | None, path: str) -> bytes:
         return (old.content_id or b"") if old and change.inherited_chunks else b""
@@ -274,7 +276,7 @@ def _versions_ignored(patch: Patch) -> None:
 
 
 def _open_files_change(patch: Patch) -> None:
-    """A file is resolved anew by each read."""
+    """Resolve an open file's path again on every read."""
     real = Content.pread
 
     async def pread(content: Content, offset: int, length: int) -> bytes:
@@ -287,7 +289,7 @@ def _open_files_change(patch: Patch) -> None:
 
 
 def _unknown_is_missing(patch: Patch) -> None:
-    """A new leader repairs before all servers have reported to it."""
+    """Let a new leader start repairs before all chunk servers have reported."""
     patch(Roster, "accounted", True)
 
 
@@ -301,12 +303,12 @@ def _results_forgotten(patch: Patch) -> None:
 
 
 def _stale_replicas_count(patch: Patch) -> None:
-    """What a server says that it has no more stays in the books."""
+    """Keep counting a replica after its server has reported it gone."""
     patch(Locations, "remove", lambda locations, name, chunk_ids: None)
 
 
 def _open_uploads_collected(patch: Patch) -> None:
-    """Whatever no manifest names may go, also what is about to be published."""
+    """Garbage-collect every unreferenced chunk, including those of uploads in progress."""
 
     def judge(
         collector: GarbageCollector, chunk_ids: Sequence[ChunkId]
@@ -318,7 +320,7 @@ def _open_uploads_collected(patch: Patch) -> None:
 
 
 def _not_read_back(patch: Patch) -> None:
-    """Replicas that are too many go without a look at those that stay."""
+    """Prune surplus replicas without verifying the remaining ones."""
 
     async def read_back(pruning: Pruner, name: str, chunk: object) -> bool:
         return True
@@ -327,12 +329,12 @@ def _not_read_back(patch: Patch) -> None:
 
 
 def _racks_forgotten(patch: Patch) -> None:
-    """What came to be in one rack stays there."""
+    """Never spread out a chunk whose replicas are all in one rack."""
     patch(RackSpread, "lacks", lambda *_: False)
 
 
 def _only_one_way(patch: Patch) -> None:
-    """What one server cannot pass on to the next, the client does not send there itself."""
+    """Always use a single pipeline, even if one server cannot forward to the next."""
     real = Pipeline._write
 
     def write(pipeline: Pipeline, ways: Any) -> Any:
@@ -342,7 +344,7 @@ def _only_one_way(patch: Patch) -> None:
 
 
 def _believed_alone(patch: Patch) -> None:
-    """Who is not served twice takes the server from everybody."""
+    """Let one client's complaints make a server suspect for all clients."""
     real = Suspicion.report
 
     def report(suspicion: Suspicion, name: str, reporter: str, reason: str, now: float) -> None:
@@ -387,27 +389,27 @@ def _quotas_ignored(patch: Patch) -> None:
 
 
 def _changes_not_judged(patch: Patch) -> None:
-    """The heads forget to ask who may change something."""
+    """Skip the heads' permission check on changes."""
     patch(PermissionChecker, "check", lambda demands, kind, command: None)
 
 
 def _guesses_answered(patch: Patch) -> None:
-    """Whoever has the number of a file's contents gets to know where they are."""
+    """Return a manifest to any client that knows the content ID."""
     patch(AuthorizedView, "manifest", lambda sight, *asked: sight._view.manifest(*asked))
 
 
 def _revocations_forgotten(patch: Patch) -> None:
-    """What was granted once stays in the memory of the heads."""
+    """Keep revoked grants in the heads' cache."""
     patch(Grants, "forget", lambda rights: setattr(rights, "is_open", is_open(rights._database)))
 
 
 def _tickets_not_looked_at(patch: Patch) -> None:
-    """A chunk server serves whoever has a certificate."""
+    """Let chunk servers serve any client with a certificate, without checking its ticket."""
     patch(TicketChecker, "_check", lambda gate, *asked: None)
 
 
 def _tickets_of_anybody(patch: Patch) -> None:
-    """Whoever gets hold of a ticket can use it."""
+    """Accept a ticket from any client, not only the one that it was issued to."""
     check = TicketKeyring.check
     patch(
         TicketKeyring,
@@ -420,12 +422,12 @@ def _tickets_of_anybody(patch: Patch) -> None:
 
 
 def _policies_not_followed(patch: Patch) -> None:
-    """What comes to another folder keeps the replication that it had."""
+    """Keep a file's replication factor when it moves to a folder with another policy."""
     patch(Policies, "moved", lambda policies, node, before, parent, default: [])
 
 
 def _failed_disks_are_full(patch: Patch) -> None:
-    """The trash gives up for room on disks that take nothing."""
+    """Treat failed disks as full, so that the trash is purged to free space."""
 
     def is_full(capacity: Capacity, chunk_bytes: int, count: int, coming: Any = None) -> bool:
         free = [one.load.free_bytes for one in capacity._roster if one.load.capacity_bytes]
@@ -445,33 +447,33 @@ def _trash_purged_early(patch: Patch) -> None:
 
 
 def _no_second_requests(patch: Patch) -> None:
-    """Readers wait for a replica until it has failed."""
+    """Disable hedged reads, so that a reader waits for a replica until it fails."""
     patch(Hedges, "_late", lambda *_: None)
 
 
 def _late_servers_waited_for(patch: Patch) -> None:
-    """Small files wait for every server of theirs until it has failed."""
+    """Make small writes wait for every server until it fails."""
     patch(BatchDelivery, "_late", lambda _: None)
 
 
 def _writers_not_discarded(patch: Patch) -> None:
-    """What was begun for nobody, as its disk hung, is kept."""
+    """Leak a chunk writer whose request was cancelled while the disk hung."""
     patch(receiver, "release_if_cancelled", lambda beginning, _: beginning)
 
 
 def _state_not_synced(patch: Patch) -> None:
-    """The log is cut below what was applied, whether that is on disk or not."""
+    """Truncate the log up to the applied index without syncing the state database."""
     patch(Namespace, "checkpoint", lambda namespace: namespace.applied_index)
 
 
 def _read_by_the_last_commit(patch: Patch) -> None:
-    """Who asks a leader sees nothing of a change that is answered, and not committed by SQLite."""
-    patch(state_executor, "HOLD_SECONDS", 0.1)  # or a read would seldom come in between
+    """Serve reads from SQLite's last commit, which lacks changes that are already acknowledged."""
+    patch(state_executor, "HOLD_SECONDS", 0.1)  # makes the race likely
     patch(Namespace, "reads", property(lambda namespace: namespace._readers))
 
 
 def _restarts_not_noticed(patch: Patch) -> None:
-    """A head that starts again hears what is committed with the next change."""
+    """Send the commit index to a restarted head only with the next change."""
     real = LogReplicator.serve
 
     def serve(sending: LogReplicator, members: Collection[Member]) -> None:
@@ -493,7 +495,7 @@ def _old_disks_welcomed(patch: Patch) -> None:
 
 
 def _emptied_heads_are_the_same(patch: Patch) -> None:
-    """A head that lost its disk votes as the one that it was."""
+    """Let a head that has lost its disk vote under its old identity."""
     real = DataFolder.open
 
     def open_folder(disk: Disk, path: str, *, identity: Identity, **others: Any) -> DataFolder:
@@ -502,7 +504,7 @@ def _emptied_heads_are_the_same(patch: Patch) -> None:
         )
 
     patch(DataFolder, "open", open_folder)
-    _old_disks_welcomed(patch)  # or that would find it, too
+    _old_disks_welcomed(patch)  # rollback detection would catch it first
 
 
 def _log_time_is_wall_time(patch: Patch) -> None:
@@ -512,29 +514,30 @@ def _log_time_is_wall_time(patch: Patch) -> None:
 
 
 def _unknown_applied(patch: Patch) -> None:
-    """Heads that do not know the log's level are sent it all the same, and go on over what they do
-    not know."""
+    """Replicate the log to heads that do not support its feature level, which then skip unknown
+    commands.
+    """
     patch(RollingUpgrade, "link_to", lambda upgrade, member: upgrade._election.link_to(member))
 
 
 def _written_too_early(patch: Patch) -> None:
-    """A leader writes what it knows itself."""
+    """Let the leader use new features without waiting for the other heads to support them."""
     _unknown_applied(patch)
     patch(RollingUpgrade, "behind", lambda upgrade, level: {})
 
 
 def _ids_given_twice(patch: Patch) -> None:
-    """What two sessions number alike has one id."""
+    """Generate IDs without the session number, so that sessions collide."""
     patch(session_state, "unique_id", lambda _, number: unique_id(SessionId(1), number))
 
 
 def _no_descriptor_is_a_failed_disk(patch: Patch) -> None:
-    """A file that cannot be opened, as too many are open, is taken for a disk that fails."""
+    """Treat running out of file descriptors as a disk failure."""
     patch(disk, "no_descriptor", lambda subject: DiskFailed("the disk failed", subject))
 
 
 def _watches_begin_anew(patch: Patch) -> None:
-    """Who watches, and loses the head that it asked, goes on with what is new at the next one."""
+    """Drop a watch's position after a failover, so that it misses changes."""
     real = Session.wait
 
     async def wait(
@@ -549,34 +552,34 @@ def _watches_begin_anew(patch: Patch) -> None:
 
 
 def _modes_forgotten(patch: Patch) -> None:
-    """What replaces a file is open to everybody again."""
+    """Forget a file's mode when the file is replaced."""
     patch(files, "of_version", lambda change, old: attributes.of_version(change, None))
 
 
 def _settled_too_early(patch: Patch) -> None:
-    """Heads let go of short contents once a single chunk server has them."""
+    """Drop inline data from the heads once a single chunk server has it."""
     real = ChunkWriter._place_batch
     patch(ChunkWriter, "_place_batch", lambda *args: real(*args)[:1])
 
 
 def _contents_not_copied(patch: Patch) -> None:
-    """A head that gets the whole state of another one does not get the contents in it."""
+    """Leave inline data out of the snapshot that is sent to another head."""
     real = snapshot.tables
     patch(snapshot, "tables", lambda database: [one for one in real(database) if one != "inline"])
 
 
 def _contents_not_recalled(patch: Patch) -> None:
-    """A head that starts again does not look for contents that only its log has."""
+    """Skip the replay of unflushed inline data from the log at startup."""
     patch(startup, "replay_inline", lambda log, state: 0)
 
 
 def _full_disks_end_heads(patch: Patch) -> None:
-    """A head ends where what was applied does not fit into its database."""
+    """Let a head exit if its state database has no space for an applied change."""
     patch(StateExecutor, "run_unless_full", StateExecutor.run)
 
 
 def _damaged_logs_end_there(patch: Patch) -> None:
-    """Of a lost head's log nothing is saved that is behind damage in the same file."""
+    """Salvage nothing from a lost head's log file after the first damaged record."""
     patch(survivor, "next_intact_group", lambda data, offset: None)
 
 

@@ -1,4 +1,4 @@
-"""Whole runs: the same seed does the same, and no seed breaks a promise."""
+"""Tests of whole campaigns: runs are deterministic, and no seed violates an invariant."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from filegrid.simulation.faults.scenario import (
 )
 
 SHORT = Scenario(seconds=8.0, seconds_per_strike=2.0)
-"""With as many strikes in a short time as they have in a long one."""
+"""A short scenario with as many faults as a long one."""
 
 SEEDS = 200
 VARIED_FROM = 101
-"""From this seed on each draws the sizes of its grid."""
+"""From this seed on, the grid's size is derived from the seed."""
 
 SEEDS_PER_TEST = 10
-"""Together in one test, so that trial's jobs share them."""
+"""Seeds are split into tests of this size, so that trial can run them in parallel."""
 
 _DIGESTS = """
 from filegrid.simulation.campaign import Campaign
@@ -41,8 +41,9 @@ print(*[Campaign(Scenario(seconds=15.0), seed).run().digest for seed in {seeds}]
 
 class Alike(SynchronousTestCase):
     def test_across_processes(self) -> None:
-        """Two runs of a seed are alike, event by event, whatever the process did before and
-        however it hashes strings."""
+        """Two runs of a seed are identical, regardless of earlier runs in the process and of
+        PYTHONHASHSEED.
+        """
         found = []
         for hash_seed, seeds in (("1", (6, 4)), ("2", (4, 6))):
             done = subprocess.run(
@@ -57,14 +58,16 @@ class Alike(SynchronousTestCase):
         self.assertEqual(found[0], found[1])
 
     def test_other_seed(self) -> None:
-        """Another seed is another run."""
+        """Different seeds give different runs."""
         short = Scenario(seconds=1.0)
         self.assertNotEqual(Campaign(short, 1).run().digest, Campaign(short, 2).run().digest)
 
 
 class Ended(SynchronousTestCase):
-    def test_nothing_is_left(self) -> None:
-        """All that a run was goes with it, nodes that were killed in it as well."""
+    def test_no_memory_leak(self) -> None:
+        """A finished campaign is garbage-collected, including the nodes that were killed during
+        it.
+        """
         scenario = Scenario(
             seconds=4.0, seconds_per_strike=0.5, faults=("kill-head", "crash-chunk")
         )
@@ -78,8 +81,8 @@ class Ended(SynchronousTestCase):
 
 
 class Strikes(SynchronousTestCase):
-    def test_left_out(self) -> None:
-        """Without some strikes the others are what they were."""
+    def test_subset_of_faults(self) -> None:
+        """Omitting some faults does not change the remaining ones."""
         scenario = Scenario(seconds=600)
         every = draw_strikes(scenario, 3)
         self.assertGreater(len(every), 20)
@@ -88,8 +91,8 @@ class Strikes(SynchronousTestCase):
         few = draw_strikes(Scenario(seconds=600, strikes=some), 3)
         self.assertEqual(few, [one for one in every if one.number in some])
 
-    def test_kinds(self) -> None:
-        """Each kind of strike can happen, and the grid heals from all of them together."""
+    def test_every_kind_of_fault(self) -> None:
+        """Every kind of fault can be injected, and the grid recovers from all of them together."""
         campaign = Campaign(Scenario(faults=()), 9)
         campaign.begin()
         self.addCleanup(campaign.close)
@@ -107,16 +110,21 @@ class Strikes(SynchronousTestCase):
 
 
 class OldDisks(SynchronousTestCase):
-    """A head whose disk went back is found out by those that were told more, while they run. Until
-    then no more befalls heads than the promises cover."""
+    """Tests for heads whose disks are rolled back.
+
+    Other heads detect the rollback from what they have seen, as long as they keep running. Until
+    then, the simulator injects no head faults beyond what the guarantees cover.
+    """
 
     def go_back(self, *heads: float, **different: Any) -> Campaign:
-        """Strike heads at once, by their place among all, from a half to one."""
+        """Try to roll back several heads' disks at once. Each value, from 0.5 to 1, selects a head
+        by position.
+        """
         campaign = Campaign(Scenario(faults=(), **different), 1)
         campaign.begin()
         self.addCleanup(campaign.close)
         for actor in campaign.actors:
-            actor.stopping = True  # a disk goes back only where all in its log is committed
+            actor.stopping = True  # a rollback needs a fully committed log
         campaign.pass_time(3)
         for whom in heads:
             campaign.misfortune.strike(
@@ -129,17 +137,19 @@ class OldDisks(SynchronousTestCase):
         self.assertEqual(len(went_back), 1)
         return campaign
 
-    def test_healed_before_it_is_found(self) -> None:
-        """All heads go on with this release in the end, at once, and forget what they were told."""
+    def test_upgrade_before_detection(self) -> None:
+        """The grid recovers even though the final upgrade restarts all heads at once, erasing what
+        they had seen.
+        """
         self.go_back(0.9, is_first_release=True).finish()
 
     def test_one_at_a_time(self) -> None:
-        """More are outside the promise (R3)."""
+        """Only one head is rolled back at a time, because more are outside the guarantee (R3)."""
         self.go_back(0.7, 0.9)
 
 
 class Seeds(SynchronousTestCase):
-    """Whatever befalls a grid, its promises are kept, and it heals."""
+    """Under random faults, the grid keeps its invariants and recovers."""
 
 
 def _seeds(first: int) -> Callable[[Seeds], None]:
@@ -157,9 +167,11 @@ BEFORE = FAULTS[: FAULTS.index("fill-heads")]
 
 
 class Found(SynchronousTestCase):
-    """Longer runs that broke a promise once; what has changed since may have changed them too."""
+    """Regression runs: seeds that once violated an invariant. Later code changes may have altered
+    these runs.
+    """
 
-    # Kinds that came later would change all strikes.
+    # Adding newer kinds of fault would change the whole fault schedule.
     scenario = Scenario(
         seconds=15.0, seconds_per_strike=2.0, faults=FAULTS[: FAULTS.index("old-head")]
     )
@@ -169,67 +181,83 @@ class Found(SynchronousTestCase):
         self.assertTrue(result.ok, "\n".join([*result.told, result.promise, result.detail]))
 
     def test_leader_removed_as_it_was_elected(self) -> None:
-        """It handed over to one that still left it the way, and led again, without end."""
+        """Regression: a leader being removed handed over to a head that deferred to it, and was
+        re-elected forever.
+        """
         self.run_seed(20083)
         self.run_seed(30445)
 
     def test_leader_that_chunk_servers_do_not_know(self) -> None:
-        """Chunk servers that restarted did not find a leader that was added after them."""
+        """Regression: restarted chunk servers could not find a leader that was added after them."""
         self.run_seed(20208)
 
-    def test_vote_not_heard_of(self) -> None:
-        """A head that had not heard that it has a vote gave none, and it was needed."""
+    def test_voter_unaware_of_its_vote(self) -> None:
+        """Regression: a head that had not learned that it was a voter withheld a required vote."""
         self.run_seed(30527)
 
-    def test_removed_and_needed(self) -> None:
-        """A head that restarted did not dial one that was to be removed and whose vote was needed
-        until it was."""
+    def test_vote_of_head_being_removed(self) -> None:
+        """Regression: a restarted head did not connect to a head being removed, whose vote was
+        still required.
+        """
         self.run_seed(92407)
 
     def test_damaged_replica_on_a_failing_disk(self) -> None:
-        """A damaged replica that could not be put aside lay there until the server restarted."""
+        """Regression: a corrupt replica that could not be quarantined stayed until the server
+        restarted.
+        """
         self.run_seed(92788)
 
-    def test_given_up_on_a_hanging_disk(self) -> None:
-        """A chunk that nobody waited for once the disk answered was "being written" for good."""
+    def test_write_cancelled_on_a_hung_disk(self) -> None:
+        """Regression: a chunk whose write was cancelled while the disk hung stayed "being written"
+        forever.
+        """
         self.run_seed(95127)
 
     def test_leader_that_outlived_a_verdict(self) -> None:
-        """A head that had refused a leader once did so as long as it led; and a client asked that
-        head alone, as the one before it in its list was gone."""
+        """Regression: a head that had rejected a leader once did so for its whole term, and a
+        client asked only that head because the previous one in its list was down.
+        """
         self.run_seed(97946)
 
-    def test_address_known_to_the_log_alone(self) -> None:
-        """A head whose state lost its last commits did not dial one that was added in them, and
-        whose vote was needed to apply them again."""
+    def test_address_only_in_the_log(self) -> None:
+        """Regression: a head whose database lost its last commits did not connect to a head added
+        in them, whose vote was required to reapply them.
+        """
         self.run_seed(5002, varied=True)
 
     def test_fence_under_the_mount_point(self) -> None:
-        """A chunk server wrote down whom it obeyed in the empty folder that a lost disk left."""
+        """Regression: a chunk server wrote its fence to the empty mount point of a lost disk."""
         self.run_seed(30143, varied=True, faults=BEFORE)
 
     def test_source_lost_as_a_copy_began(self) -> None:
-        """A copy for which the disk took so long that its source had gone was "being written" for
-        good."""
+        """Regression: a copy whose source vanished while the target disk was slow stayed "being
+        written" forever.
+        """
         faults = ("unmount-disk", "wear", "rot", "slow-head-disk", "slow-chunk-disk", "old-chunk")
         self.run_seed(33, varied=True, faults=(*faults, "kill-chunk"))
 
-    def test_stalled_beside_a_disk_that_was_away(self) -> None:
-        """A disk that was away for a moment failed the next small write, which then waited eight
-        seconds for a server that had stalled."""
+    def test_stalled_server_after_brief_disk_outage(self) -> None:
+        """Regression: a brief disk outage failed the next small write, which then waited eight
+        seconds for a stalled server.
+        """
         self.run_seed(93221, faults=BEFORE)
 
-    def test_asked_by_a_head_that_went(self) -> None:
-        """A disk that came back as a head asked for it, and went itself, was never whole again."""
+    def test_disk_returns_as_head_fails(self) -> None:
+        """Regression: a disk that returned while a head was requesting its report never fully
+        recovered if that head then failed.
+        """
         self.run_seed(160250, varied=True, faults=BEFORE)
 
-    def test_state_sent_twice(self) -> None:
-        """A state that a leader sent again, as no answer came, was taken in beside the first."""
+    def test_snapshot_sent_twice(self) -> None:
+        """Regression: a snapshot that the leader resent after a timeout was received concurrently
+        with the first.
+        """
         self.run_seed(180399, varied=True, faults=BEFORE)
 
-    def test_came_back_while_copied(self) -> None:
-        """A disk came back with a chunk that was being copied to another one of the same server,
-        which took the wrong one of the two for surplus, and told of a chunk that it had not."""
+    def test_disk_returns_during_copy(self) -> None:
+        """Regression: a disk returned with a chunk that was being copied to another disk of the
+        same server, which dropped the wrong copy and reported a chunk that it did not have.
+        """
         self.run_seed(210383, varied=True, faults=BEFORE, seconds_per_strike=0.7)
 
 

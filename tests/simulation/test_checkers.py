@@ -1,4 +1,4 @@
-"""Checkers that must not cry wolf, and must cry."""
+"""Tests that checkers detect real violations and raise no false alarms."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ from filegrid.simulation.violation import Broken
 
 class Surplus(SynchronousTestCase):
     def test_drained_and_switched_off(self) -> None:
-        """What was on such a server did not go as surplus; from others it may have."""
+        """A replica on a drained, stopped server does not count as pruned, but one that left
+        another server does.
+        """
         campaign = Campaign(Scenario(faults=()), 1)
         campaign.begin()
         campaign.ask(campaign.operators.client.write_bytes("/f", bytes(300_000)))
@@ -71,7 +73,7 @@ class TheLog(SynchronousTestCase):
         return Deferred.fromCoroutine(checker.finish())
 
     def test_order(self) -> None:
-        """Only changes at the same time may come in either order."""
+        """Only concurrent changes may appear in the log in either order."""
         first, second = Written(0, 10, 7), Written(5, 15, 6)
         self.successResultOf(self.judge(first, second, Written(11, 12, 8)))
         self.failureResultOf(self.judge(first, second, Written(11, 12, 5)), Broken)

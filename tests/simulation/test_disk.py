@@ -1,4 +1,4 @@
-"""The simulated disk loses, tears and fails as disks do."""
+"""Tests that the simulated disk loses data, tears writes and fails like a real disk."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ from filegrid.storage.disk import read_file, replace_file
 
 
 class CrashTests(SynchronousTestCase):
-    """What a crash takes and what it leaves, over many seeds."""
+    """The possible outcomes of a crash, over many seeds."""
 
     def outcomes(self, prepare: Callable[[SimulatedDisk], object]) -> set[bytes | None]:
-        """What ``/d/a`` holds after a crash; None where it is gone."""
+        """Return the possible contents of ``/d/a`` after a crash, with None for a missing file."""
         found: set[bytes | None] = set()
         for seed in range(200):
             disk = SimulatedDisk(random.Random(seed))
@@ -29,11 +29,11 @@ class CrashTests(SynchronousTestCase):
         return found
 
     def test_synced(self) -> None:
-        """Synced contents under a synced name are always there."""
+        """A file survives a crash if its contents and its folder were synced."""
         self.assertEqual(self.outcomes(lambda disk: replace_file(disk, "/d/a", b"x")), {b"x"})
 
     def test_name_not_synced(self) -> None:
-        """A file whose folder was not synced is there or not."""
+        """A file may or may not survive if its folder was not synced."""
 
         def prepare(disk: SimulatedDisk) -> None:
             file = disk.create("/d/a")
@@ -43,7 +43,7 @@ class CrashTests(SynchronousTestCase):
         self.assertEqual(self.outcomes(prepare), {b"x", None})
 
     def test_contents_not_synced(self) -> None:
-        """Writes after the last sync are kept, lost, or kept up to a sector."""
+        """An unsynced write is kept, lost, or torn at a sector boundary."""
 
         def prepare(disk: SimulatedDisk) -> None:
             replace_file(disk, "/d/a", b"a" * 600)
@@ -55,7 +55,7 @@ class CrashTests(SynchronousTestCase):
         )
 
     def test_truncation_not_synced(self) -> None:
-        """A truncation after the last sync is taken back or not."""
+        """An unsynced truncation may or may not be undone."""
 
         def prepare(disk: SimulatedDisk) -> None:
             replace_file(disk, "/d/a", b"abcdef")
@@ -64,7 +64,7 @@ class CrashTests(SynchronousTestCase):
         self.assertEqual(self.outcomes(prepare), {b"abcdef", b"ab"})
 
     def test_replacement(self) -> None:
-        """A replacement that was cut anywhere leaves the old contents or the new ones."""
+        """A power cut at any step of ``replace_file`` leaves either the old or the new contents."""
         found = set()
         for seed in range(20):
             for operations in range(8):
@@ -83,7 +83,7 @@ class CrashTests(SynchronousTestCase):
         self.assertEqual(found, {(False, b"old"), (False, b"new"), (True, b"new")})
 
     def test_names_in_order(self) -> None:
-        """Of the changes in a folder a crash keeps the first, without gaps."""
+        """A crash keeps a prefix of a folder's unsynced changes."""
         found = set()
         for seed in range(300):
             disk = SimulatedDisk(random.Random(seed))
@@ -94,7 +94,7 @@ class CrashTests(SynchronousTestCase):
         self.assertEqual(found, {"", "a", "ab", "abc"})
 
     def test_rename_across_folders(self) -> None:
-        """A file renamed into another folder is in one of them, never in both or none."""
+        """After a crash, a file renamed across folders is in exactly one of them."""
         found = set()
         for seed in range(100):
             disk = SimulatedDisk(random.Random(seed))
@@ -105,8 +105,8 @@ class CrashTests(SynchronousTestCase):
             found.add((disk.exists("/a"), disk.exists("/d/a")))
         self.assertEqual(found, {(True, False), (False, True)})
 
-    def test_old_run_is_over(self) -> None:
-        """Files, locks and transactions end with a crash and with a kill."""
+    def test_handles_are_invalidated(self) -> None:
+        """A crash or a kill closes files, releases locks and rolls back transactions."""
         for end in (SimulatedDisk.crash, SimulatedDisk.kill):
             disk = SimulatedDisk(random.Random(1))
             file = disk.create("/a")
@@ -122,7 +122,7 @@ class CrashTests(SynchronousTestCase):
             self.assertEqual(disk.database("/db").execute("SELECT * FROM t").fetchall(), [])
 
     def test_database(self) -> None:
-        """A crash takes whole commits of a database, the last first, and none that was synced."""
+        """A crash loses only whole database commits, newest first, and never a synced one."""
         found = set()
         for seed in range(100):
             disk = SimulatedDisk(random.Random(seed))
@@ -142,7 +142,7 @@ class CrashTests(SynchronousTestCase):
         self.assertGreater(len(found), 10)
 
     def test_database_synced(self) -> None:
-        """Whoever asks for each commit to be synced loses none."""
+        """With ``synchronous = FULL``, a crash loses no commit."""
         for seed in range(10):
             disk = SimulatedDisk(random.Random(seed))
             database = disk.database("/db")
@@ -154,8 +154,8 @@ class CrashTests(SynchronousTestCase):
             disk.crash()
             self.assertEqual(len(disk.database("/db").execute("SELECT * FROM t").fetchall()), 1)
 
-    def test_database_not_read(self) -> None:
-        """A read that fails takes the whole transaction with it, as SQLite has it."""
+    def test_database_read_error(self) -> None:
+        """A failed read rolls back the whole transaction, as in SQLite."""
         disk = SimulatedDisk(random.Random(1))
         database = disk.database("/db")
         database.execute("CREATE TABLE t (x)")
@@ -166,8 +166,8 @@ class CrashTests(SynchronousTestCase):
         self.assertFalse(database.in_transaction)
         self.assertEqual(database.execute("SELECT * FROM t").fetchall(), [])
 
-    def test_looked_at(self) -> None:
-        """What is to fail for the node does not fail for the simulation, which looks as well."""
+    def test_inspection_bypasses_faults(self) -> None:
+        """The simulator's own inspection neither triggers nor consumes a pending fault."""
         disk = SimulatedDisk(random.Random(1))
         database = disk.database("/db")
         disk.fail_next("select", errno.EIO)
@@ -176,14 +176,14 @@ class CrashTests(SynchronousTestCase):
         self.assertRaises(sqlite3.OperationalError, database.execute, "SELECT 1")
 
     def test_kill_loses_nothing(self) -> None:
-        """What a killed process wrote is there for the next one, synced or not."""
+        """Killing a process loses no writes, synced or not."""
         disk = SimulatedDisk(random.Random(1))
         disk.create("/a").pwrite([b"x"], 0)
         disk.kill()
         self.assertEqual(read_file(disk, "/a"), b"x")
 
     def test_same_seed(self) -> None:
-        """The same seed gives the same crash."""
+        """The same seed gives the same crash outcome."""
 
         def run(seed: int) -> list[tuple[str, bytes]]:
             disk = SimulatedDisk(random.Random(seed))
@@ -196,13 +196,13 @@ class CrashTests(SynchronousTestCase):
 
 
 class FaultTests(SynchronousTestCase):
-    """Faults that are switched on."""
+    """Injected disk faults."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1), capacity_bytes=1000)
 
     def test_full(self) -> None:
-        """A full disk refuses bytes, and takes them again once something was removed."""
+        """A full disk fails with ENOSPC, and accepts writes again once a file is removed."""
         first, second = self.disk.create("/a"), self.disk.create("/b")
         first.pwrite([bytes(900)], 0)
         self.assertEqual(self.disk.space("/"), (1000, 100))
@@ -213,17 +213,18 @@ class FaultTests(SynchronousTestCase):
         second.pwrite([bytes(1000)], 0)
         self.assertEqual(self.disk.space("/"), (1000, 0))
 
-    def test_not_replaced(self) -> None:
-        """Where there is no room for new contents the old ones stay, and nothing of the others."""
+    def test_replace_on_full_disk(self) -> None:
+        """A replacement that runs out of space keeps the old contents and leaves no temporary
+        file.
+        """
         replace_file(self.disk, "/a", b"one")
         self.assertRaises(OSError, replace_file, self.disk, "/a", bytes(1000))
         self.disk.fail_next("datasync", errno.ENOSPC)
         self.assertRaises(OSError, replace_file, self.disk, "/a", b"two")
         self.assertEqual((self.disk.names("/"), read_file(self.disk, "/a")), (["a"], b"one"))
 
-    def test_full_of_databases(self) -> None:
-        """They take room as files do; where there is none SQLite says so of what it cannot write:
-        first of what is to go on from its own log, then of whole transactions."""
+    def test_database_on_full_disk(self) -> None:
+        """Databases use disk space; as the disk fills, checkpoints fail first and then commits."""
         self.disk.capacity_bytes = 1 << 30
         database = self.disk.database("/db")
         insert, write_back = "INSERT INTO t VALUES (zeroblob(99999))", "PRAGMA wal_checkpoint"
@@ -242,14 +243,16 @@ class FaultTests(SynchronousTestCase):
         self.assertLess(self.disk.space("/")[1], 110_000)
 
     def test_fail_next(self) -> None:
-        """A failure that was ordered comes once."""
+        """A fault injected with ``fail_next`` happens once."""
         self.disk.fail_next("create", errno.EROFS)
         refused = self.assertRaises(OSError, self.disk.create, "/a")
         self.assertEqual(refused.errno, errno.EROFS)
         self.disk.create("/a")
 
     def failed_sync(self) -> SimulatedFile:
-        """``/a``, which shows two sectors of which the disk has the first as it was before."""
+        """Return ``/a`` after a failed sync: the cache has two new sectors, and the disk has the
+        old contents.
+        """
         self.disk.capacity_bytes = 3 * SECTOR_BYTES
         replace_file(self.disk, "/a", b"kept")
         file = self.disk.open("/a", writable=True)
@@ -260,8 +263,9 @@ class FaultTests(SynchronousTestCase):
         return file
 
     def test_failed_sync(self) -> None:
-        """What a datasync failed to write is shown, to later processes too, and later datasyncs do
-        not write it; when it is dropped from the cache, what the disk has comes to light."""
+        """Data that failed to sync stays visible, even to later processes, but is never written and
+        vanishes with the cache.
+        """
         self.failed_sync().datasync()
         self.disk.kill()
         shown = read_file(self.disk, "/a")
@@ -270,14 +274,15 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(read_file(self.disk, "/a"), b"kept".ljust(len(shown), b"\0"))
 
     def test_failed_sync_and_power(self) -> None:
-        """A loss of power leaves what was synced, and what later writes took with them: a
-        sector is written whole."""
+        """After a failed sync, a power cut keeps only synced data and the whole sectors that were
+        rewritten later.
+        """
         self.failed_sync()
         self.disk.crash()
         self.assertEqual(read_file(self.disk, "/a"), b"kept")
         file = self.failed_sync()
         file.pwrite([b"new"], SECTOR_BYTES + 4)
-        file.uncache()  # what is yet to be written stays
+        file.uncache()  # dirty data stays cached
         self.assertEqual(file.pread(10, SECTOR_BYTES), b"lostnew")
         file.datasync()
         self.disk.crash()
@@ -286,7 +291,7 @@ class FaultTests(SynchronousTestCase):
         )
 
     def test_bad_reads_and_bits(self) -> None:
-        """A byte changes unnoticed; a worn-out file does not read."""
+        """A flipped bit changes the data silently, and an unreadable file raises OSError."""
         replace_file(self.disk, "/a", b"abc")
         self.disk.flip_bits("/a", 1)
         self.assertEqual(read_file(self.disk, "/a"), b"acc")
@@ -294,7 +299,7 @@ class FaultTests(SynchronousTestCase):
         self.assertRaises(OSError, read_file, self.disk, "/a")
 
     def test_wipe(self) -> None:
-        """Nothing is left on a wiped disk."""
+        """A wiped disk is empty."""
         replace_file(self.disk, "/a", b"abc")
         self.disk.wipe()
         self.assertEqual(self.disk.names("/"), [])

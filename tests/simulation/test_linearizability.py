@@ -1,4 +1,4 @@
-"""Histories that one order explains, and histories that none does."""
+"""Tests for the linearizability checker, with valid and invalid histories."""
 
 from __future__ import annotations
 
@@ -44,22 +44,24 @@ def explained(history: list[Operation], **options: int) -> bool:
 
 
 class Histories(SynchronousTestCase):
-    def test_in_turn(self) -> None:
-        """One after the other, each read finds the last write."""
+    def test_sequential(self) -> None:
+        """In a sequential history, each read must return the last write."""
         self.assertTrue(explained([wrote(1, 0, 1), read(1, 2, 3), wrote(2, 4, 5)]))
         self.assertFalse(explained([wrote(1, 0, 1), wrote(2, 2, 3), read(1, 4, 5)]))
         self.assertFalse(explained([wrote(1, 0, 1), read(None, 2, 3)]))
 
-    def test_at_the_same_time(self) -> None:
-        """What overlaps may come in either order, but in the same for everybody."""
+    def test_concurrent(self) -> None:
+        """Overlapping writes may take effect in either order, but all readers must see the same
+        order.
+        """
         both = [wrote(1, 0, 10), wrote(2, 0, 10)]
         self.assertTrue(explained([*both, read(1, 11, 12)]))
         self.assertTrue(explained([*both, read(1, 1, 2), read(2, 3, 4)]))
         self.assertFalse(explained([*both, read(1, 1, 2), read(2, 3, 4), read(1, 5, 6)]))
         self.assertFalse(explained([*both, read(1, 11, 12), read(2, 13, 14)]))
 
-    def test_unknown(self) -> None:
-        """What may have been done takes effect whenever it explains something, or never; once."""
+    def test_unknown_outcome(self) -> None:
+        """A write with an unknown outcome takes effect at most once, at any time after it began."""
         late = [wrote(1, 0), wrote(2, 1, 2)]
         self.assertTrue(explained([*late, read(2, 3, 4)]))
         self.assertTrue(explained([*late, read(2, 3, 4), read(1, 5, 6)]))
@@ -67,7 +69,7 @@ class Histories(SynchronousTestCase):
         self.assertFalse(explained([read(1, 0, 1), wrote(1, 2)]))
 
     def test_appended(self) -> None:
-        """What is added is there once, behind what was there before, and nothing of it is lost."""
+        """An append takes effect exactly once, at the end of the existing data."""
         both = [wrote(1, 0, 1), appended(2, 2, 10), appended(3, 2, 10)]
         self.assertTrue(explained([*both, read(123, 11, 12)]))
         self.assertTrue(explained([*both, read(13, 3, 4), read(132, 11, 12)]))
@@ -76,8 +78,10 @@ class Histories(SynchronousTestCase):
         self.assertFalse(explained([appended(1, 0), read(11, 2, 3)]))
         self.assertTrue(explained([appended(1, 0), read(1, 2, 3)]))
 
-    def test_changed(self) -> None:
-        """A change is of what was there before it, so two of the same state exclude each other."""
+    def test_conditional_change(self) -> None:
+        """A conditional change requires its expected value, so two changes from the same value
+        cannot both succeed.
+        """
         first = [wrote(1, 0, 1), changed(1, 21, 2, 10)]
         self.assertTrue(explained([*first, changed(21, 321, 2, 10), read(321, 11, 12)]))
         self.assertFalse(explained([*first, changed(1, 31, 2, 10)]))
@@ -85,18 +89,18 @@ class Histories(SynchronousTestCase):
         self.assertFalse(explained([*first, wrote(4, 2, 10), read(214, 11, 12)]))
 
     def test_too_long(self) -> None:
-        """A search that would not end says so."""
+        """A search that exceeds its limit on states raises TooLong."""
         many = [wrote(number, 0) for number in range(30)]
         with self.assertRaises(TooLong):
             explained([*many, read("never", 1, 2)], most_states=1000)
 
     @settings(max_examples=100, deadline=None, database=None)
     @given(st.integers(0, 1 << 32))
-    def test_of_a_register(self, seed: int) -> None:
-        """What a real register did is always explained; with one stale read in it, it is not."""
+    def test_register_histories(self, seed: int) -> None:
+        """The history of a real register is always linearizable, until a stale read is added."""
         rng = random.Random(seed)
         value: str | None = None
-        doubts = iter([UNKNOWN] * 3)  # each may double what there is to search
+        doubts = iter([UNKNOWN] * 3)  # each can double the search space
         history = []
         for number in range(20):
             at = float(number)
@@ -125,21 +129,21 @@ def call(verb: str, *arguments: object, at: float, outcome: object = None, took:
 
 
 class Trees(SynchronousTestCase):
-    """A folder `top` is there from the beginning."""
+    """Histories of namespace operations. Each starts by creating the folder `top`."""
 
     def assert_explained(self, explained: bool, *calls: Call) -> None:
         history = [call("make", TOP, False, at=0), *calls]
         self.assertEqual(is_linearizable(history, EMPTY_TREE), explained)
 
     def test_errors(self) -> None:
-        """An error is an answer, and has to be right."""
+        """An error is a result like any other, and must be consistent with the order."""
         make = call("make", TOP, False, at=4, outcome=AlreadyExists)
         self.assert_explained(True, make)
         self.assert_explained(False, call("remove", TOP, True, at=2), make)
         self.assert_explained(False, call("make", TOP, False, at=2))
 
     def test_renamed_at_the_same_time(self) -> None:
-        """Two take the same file away: one of them finds nothing."""
+        """Of two concurrent renames of one file, one must fail with NoSuchPath."""
         file = (*TOP, "file")
         written = call("write", file, "x", False, at=2)
         first = call("rename", file, (*TOP, "a"), False, at=4, took=9)
@@ -154,8 +158,8 @@ class Trees(SynchronousTestCase):
             False, written, first, late, call("names_in", TOP, at=20, outcome=("b",))
         )
 
-    def test_unknown(self) -> None:
-        """What may have been done has taken with it all that was there, or nothing."""
+    def test_unknown_outcome(self) -> None:
+        """A recursive removal with an unknown outcome removes everything or nothing."""
         inner = (*TOP, "inner")
         made = [call("make", inner, False, at=2), call("write", (*inner, "f"), "x", False, at=4)]
         gone = call("remove", inner, True, at=6, took=UNKNOWN)

@@ -1,4 +1,4 @@
-"""The simulated network is as unkind as TCP."""
+"""Tests that the simulated network reproduces TCP's retransmission delays."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from filegrid.simulation.machine.network import SimulatedNetwork
 
 
 class Ear(Protocol):
-    """Notes when something comes."""
+    """A protocol that records when data arrives."""
 
     def __init__(self, clock: SimulatedClock) -> None:
         self.clock = clock
@@ -26,7 +26,9 @@ class Ear(Protocol):
 
 class Resending(SynchronousTestCase):
     def test_back_off(self) -> None:
-        """What was sent on a way that is cut comes a while after the way is back."""
+        """Data sent over a cut link arrives only after a retransmission delay once the link is
+        restored.
+        """
         clock = SimulatedClock()
         network = SimulatedNetwork(clock, random.Random(1))
         near, far = (

@@ -1,4 +1,4 @@
-"""The checkers can fail: each planted bug breaks a promise, and a campaign sees it."""
+"""Tests that a campaign detects each planted bug, which proves that the checkers can fail."""
 
 from __future__ import annotations
 
@@ -11,14 +11,18 @@ from filegrid.simulation.campaign import Campaign
 from tests.simulation.planted import PLANTED, Planted
 
 MAX_SEEDS = 200
-"""Most are found by the first; where chance has to help, by one of the next ten or so."""
+"""The number of seeds to try. The first finds most bugs, and about ten more find those that depend
+on chance.
+"""
 
 CALM_SECONDS = 60.0
-"""A third of what a grid has otherwise: without a bug it needs a third of this."""
+"""The time allowed for recovery: a third of the default, and three times what a grid without bugs
+needs.
+"""
 
 
 class Found(SynchronousTestCase):
-    """That without the bugs all promises are kept is what `test_campaign` shows."""
+    """One test per planted bug. `test_campaign` shows that the invariants hold without the bugs."""
 
 
 def _found(bug: Planted) -> Callable[[Found], None]:
@@ -29,9 +33,9 @@ def _found(bug: Planted) -> Callable[[Found], None]:
         results = (Campaign(bug.scenario, seed).run() for seed in seeds)
         found = next((result for result in results if not result.ok), None)
         assert found is not None, f"not found with {MAX_SEEDS} seeds"
-        # A bug that no longer fits into the code breaks it in some way of its own.
+        # A patch that no longer matches the code would fail for the wrong reason.
         self.assertNotRegex(found.detail, "TypeError|AttributeError")
-        self.flushLoggedErrors()  # what broken nodes say of themselves
+        self.flushLoggedErrors()  # errors logged by the broken nodes
 
     return test
 

@@ -1,4 +1,4 @@
-"""Fewer strikes that still fail."""
+"""Tests for shrinking a failing run to fewer faults."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from filegrid.simulation.shrinking import shrink
 class Shrinking(SynchronousTestCase):
     @settings(max_examples=100, deadline=None, database=None)
     @given(st.sets(st.integers(1, 60), max_size=4))
-    def test_finds_the_few(self, guilty: set[int]) -> None:
-        """What is to blame is left, and nothing else."""
+    def test_finds_minimal_set(self, guilty: set[int]) -> None:
+        """Shrinking keeps exactly the faults that cause the failure."""
         found = shrink(range(1, 61), lambda some: guilty <= set(some), most_tries=10_000)
         self.assertEqual(set(found), guilty)
 
     def test_bounded(self) -> None:
-        """It gives up in time, with what fails for sure."""
+        """Shrinking stops at its limit on attempts, with a set that is known to fail."""
         tried: list[Sequence[int]] = []
 
         def fails(some: Sequence[int]) -> bool:

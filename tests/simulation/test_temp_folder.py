@@ -1,4 +1,4 @@
-"""Simulated databases take real room for as long as their process runs."""
+"""Tests for the temporary folder that holds simulated databases while a process runs."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ class Room(SynchronousTestCase):
         folder.mkdir()
         return folder
 
-    def test_memory(self) -> None:
-        """They are there, unless it has little room or none."""
+    def test_prefers_memory(self) -> None:
+        """The folder is on the in-memory file system, unless that is missing or short of space."""
         memory, disk = self.folder(), self.folder()
         self.patch(rooms, "MEMORY", str(memory))
         self.patch(tempfile, "tempdir", str(disk))
@@ -30,8 +30,8 @@ class Room(SynchronousTestCase):
         self.patch(rooms, "MEMORY", str(memory / "none"))
         self.assertEqual(Path(room.__wrapped__()).parent, disk)
 
-    def test_killed(self) -> None:
-        """What a killed process has left is gone after the next start; what others use stays."""
+    def test_removes_stale_folders(self) -> None:
+        """The next start removes a killed process's folder, and keeps folders that are in use."""
         folder = self.folder()
         self.patch(rooms, "MEMORY", str(folder))
         self.patch(rooms, "ENOUGH_BYTES", 0)
