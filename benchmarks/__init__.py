@@ -1,1 +1,1 @@
-"""Benchmarks against real grids of processes, each with the floor of the same machine and run."""
+"""Benchmarks of real multi-process grids, each with a baseline from the same machine and run."""

@@ -1,4 +1,4 @@
-"""Five bytes appended to a file of 60 MB: how long it takes, and what is written for it.
+"""Measure the latency and write amplification of appending five bytes to a 60 MB file.
 
     python -m benchmarks.appends [--mb 60] [--appends 50] [--json FILE]
 
@@ -17,7 +17,7 @@ from benchmarks.measuring import latencies_ms, local_grid, report, used_bytes
 from filegrid.deploy.local_grid import LocalGrid
 
 SETTLING_SECONDS = 3.0
-"""The heads agree on what their log may carry, and sizes on disk come to rest."""
+"""The time for the heads to agree on a feature level and for sizes on disk to stabilize."""
 
 
 def main() -> None:

@@ -1,7 +1,8 @@
-"""The floor of calls: length-prefixed protobuf echoed over mutual TLS, and nothing else.
+"""The baseline for RPC throughput: length-prefixed protobuf messages echoed over mutual TLS.
 
-One reactor echoes, one asks, many calls in flight. Both ends parse and serialise every message;
-what came in one read is answered in one write. No deadlines, no dispatch, no log, no state.
+One reactor echoes and another keeps many calls in flight. Both ends parse and serialise every
+message, and answer the messages of one read in one write. There are no deadlines, dispatch, log or
+state.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _LENGTH = struct.Struct(">I")
 
 
 class Framed(Protocol):
-    """Messages in; what is answered at once leaves in one write."""
+    """A length-prefixed message protocol that batches immediate replies into one write."""
 
     transport: Transport  # type: ignore[assignment]
 
@@ -62,7 +63,7 @@ class Echo(Framed):
 
 
 class Asker(Framed):
-    """Asks `count` times, `in_flight` at once; `done` fires with the seconds that it took."""
+    """A client that makes `count` calls, `in_flight` at a time. `done` fires with the duration."""
 
     def __init__(self, in_flight: int, count: int) -> None:
         super().__init__()

@@ -1,9 +1,9 @@
-"""Uses a file in a mounted folder in every way at random, and compares it with what it should hold:
-``python -m benchmarks.exercise /mnt/grid --seconds 3600``.
+"""Run random operations on a file in a mounted folder, and compare it with a model: ``python -m
+benchmarks.exercise /mnt/grid --seconds 3600``.
 
-What fsx has done for file systems since 1991: reads, writes, truncations, mappings, syncs, and
-opening anew, each followed by a look at the length. The first difference ends it, with the number
-of the step; the same seed comes there again.
+Like fsx, it reads, writes, truncates, maps, syncs and reopens the file, and checks the size after
+each step. It stops at the first difference and prints the step number, which the same seed
+reproduces.
 """
 
 from __future__ import annotations
@@ -17,11 +17,11 @@ from collections import Counter
 from pathlib import Path
 
 MOST_BYTES = 256 * 1024
-"""Of a read or a write."""
+"""The maximum size of a read or write."""
 
 
 class Exerciser:
-    """One file, and what it should hold."""
+    """A file under test and its expected contents."""
 
     def __init__(self, path: Path, seed: int, file_bytes: int) -> None:
         self._path = path
@@ -32,7 +32,10 @@ class Exerciser:
         self.done: Counter[str] = Counter()
 
     def step(self) -> None:
-        """Do something; :raises AssertionError: where the file is not what it should be."""
+        """Run one random operation.
+
+        :raises AssertionError: if the file differs from the expected contents.
+        """
         ways = (
             *(self.read, self.read, self.write, self.write, self.write_mapped, self.read_mapped),
             *(self.truncate, self.append, self.sync, self.open_anew),
@@ -41,11 +44,13 @@ class Exerciser:
         way()
         self.done[way.__name__] += 1
         size = os.fstat(self._file).st_size
-        assert size == len(self._expected), f"it has {size} bytes, not {len(self._expected)}"
+        assert size == len(self._expected), (
+            f"the file has {size} bytes, expected {len(self._expected)}"
+        )
 
     def close(self) -> None:
         os.close(self._file)
-        assert self._path.read_bytes() == self._expected, "it is not what was written"
+        assert self._path.read_bytes() == self._expected, "the file differs from what was written"
         self._path.unlink()
 
     def read(self) -> None:
@@ -103,7 +108,8 @@ class Exerciser:
             pairs = enumerate(zip(found, expected, strict=False))
             at = next((place for place, (a, b) in pairs if a != b), min(len(found), len(expected)))
             raise AssertionError(
-                f"other bytes from {start + at} on; {len(found)} of {len(expected)} came"
+                f"the data differs at offset {start + at}; read {len(found)} of {len(expected)} "
+                "bytes"
             )
 
 
@@ -112,7 +118,7 @@ def main() -> None:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--seconds", type=float, default=60.0)
     parser.add_argument("--seed", type=int, default=1)
-    parser.add_argument("--mib", type=int, default=12, help="how long the file may grow")
+    parser.add_argument("--mib", type=int, default=12, help="the maximum size of the file, in MiB")
     given = parser.parse_args()
     exerciser = Exerciser(given.folder / f"exercise-{given.seed}", given.seed, given.mib << 20)
     end_at = time.monotonic() + given.seconds

@@ -1,4 +1,4 @@
-"""How long clients wait when the leading head is killed, or hands over; with real processes.
+"""Measure how long clients wait when the leader is killed or hands over, with real processes.
 
     python -m benchmarks.failover [--failovers 20] [--handovers 10] [--clients 8] [--json FILE]
 
@@ -26,13 +26,13 @@ WATCH_SECONDS = 5.0
 
 
 class Load:
-    """Clients that create files without pause, and remember when each was acknowledged."""
+    """Clients that create files continuously and record when each was acknowledged."""
 
     def __init__(self, config: Path, clients: int) -> None:
         self._stop = threading.Event()
         self._lock = threading.Lock()
         self.names: list[str] = []
-        self.gaps: list[tuple[float, float]] = []  # when a create ended, and how long it took
+        self.gaps: list[tuple[float, float]] = []  # end time and latency of each create
         self.errors: list[str] = []
         self._threads = [
             threading.Thread(target=self._run, args=(config, number)) for number in range(clients)
@@ -48,7 +48,7 @@ class Load:
             thread.join()
 
     def since(self, begun: float) -> list[float]:
-        """How long each create took that has ended since then."""
+        """Return the latencies of the creates that have ended since `begun`."""
         with self._lock:
             return [gap for ended, gap in self.gaps if ended >= begun]
 

@@ -1,10 +1,9 @@
-"""What the machine can do without a grid: plain blocking TLS sockets, hash, write and fdatasync.
+"""The machine's baseline without a grid: blocking TLS sockets, hashing, writes and fdatasync.
 
-Each :class:`Hop` is a process of its own that takes one connection after the other. A put is
-chained through three of them (each receives, forwards, hashes and writes a piece, then the next;
-in the end each syncs, and answers once the one behind it has), a get is one stream from one of
-them. :func:`naive_put` and :func:`naive_get` are the way that a grid must beat: all bytes through
-one proxy, chunk after chunk, replica after replica.
+Each :class:`Hop` is a process that serves one connection at a time. A put is pipelined through
+three hops: each receives, forwards, hashes and writes piece by piece, then syncs and answers after
+the next hop has. A get is one stream from one hop. :func:`naive_put` and :func:`naive_get` are the
+design that a grid must beat: all bytes pass through one proxy, one chunk and one replica at a time.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ PIECE_BYTES = 256 * 1024
 WRITEBACK_BYTES = 8 * 1024 * 1024
 CHUNK_BYTES = 64 * 1024 * 1024
 
-_REQUEST = struct.Struct(">3sQQ")  # what, from which byte of the file on, and how many
+_REQUEST = struct.Struct(">3sQQ")  # operation, offset and length
 _DONE = b"+"
 
 
@@ -51,7 +50,7 @@ class Paper:
 
 
 class Hop:
-    """One process, and the port that it listens on."""
+    """A baseline server process and the port that it listens on."""
 
     def __init__(self, paper: Paper, file: Path, onward: tuple[int, ...] = ()) -> None:
         spawn = multiprocessing.get_context("spawn")
@@ -71,7 +70,7 @@ class Hop:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Floor:
-    """Three hops in a chain, whose first is used alone for reading; and a proxy before three."""
+    """A chain of three hops, whose first also serves reads, and a proxy in front of three more."""
 
     paper: Paper
     hops: list[Hop]
@@ -86,7 +85,7 @@ class Floor:
 
 @contextmanager
 def floor(paper: Paper, folder: Path) -> Iterator[Floor]:
-    """:param folder: for the hops' files."""
+    """Start the baseline's processes, with their files in `folder`, and stop them on exit."""
     files = [folder / f"floor-{number}" for number in (1, 2, 3)]
     hops: list[Hop] = []
     for file in reversed(files):
@@ -101,12 +100,12 @@ def floor(paper: Paper, folder: Path) -> Iterator[Floor]:
 
 
 def floor_put(floor: Floor, source: Path) -> None:
-    """`source` through three processes onto three files, hashed here and by each."""
+    """Write `source` through three hops to three files. The sender and each hop hash the data."""
     _send_file(floor.paper, floor.hops[0].port, b"put", source, source.stat().st_size)
 
 
 def floor_get(floor: Floor, size: int) -> float:
-    """The first `size` bytes that the first hop has, hashed here; seconds to the first byte."""
+    """Read and hash `size` bytes from the first hop, and return the seconds to the first byte."""
     return _fetch(floor.paper, floor.hops[0].port, b"get", 0, size)
 
 
@@ -167,7 +166,7 @@ def _serve(pipe: object, paper: Paper, file: Path, onward: tuple[int, ...]) -> N
 def _take(
     peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
 ) -> None:
-    """Receive, forward, hash and write, a piece at a time; sync, and answer after the next one."""
+    """Receive, forward, hash and write piece by piece. Sync, and answer after the next hop."""
     behind = _connect(paper, onward[0]) if onward else None
     if behind is not None:
         behind.sendall(_REQUEST.pack(b"put", start, size))
@@ -199,7 +198,7 @@ def _give(
         while size:
             piece = file.read(min(PIECE_BYTES, size))
             if not piece:
-                raise ConnectionError("the file is shorter than was asked for")
+                raise ConnectionError("the file is shorter than the requested range")
             size -= len(piece)
             peer.sendall(piece)
 
@@ -207,7 +206,7 @@ def _give(
 def _take_for_others(
     peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
 ) -> None:
-    """The proxy: all of a chunk first, then to one replica after the other."""
+    """Act as the proxy: buffer a whole chunk, then send it to one replica at a time."""
     chunk = b"".join(bytes(piece) for piece in _receive(peer, size))
     for port in onward:
         with _connect(paper, port) as replica:
@@ -230,14 +229,14 @@ _WORK = {b"put": _take, b"get": _give, b"via": _take_for_others, b"fro": _give_o
 
 
 def _receive(peer: ssl.SSLSocket, size: int) -> Iterator[memoryview]:
-    """Pieces in one buffer that is used again."""
+    """Yield the received pieces, which all reuse one buffer."""
     buffer = memoryview(bytearray(PIECE_BYTES))
     while size:
         filled = 0
         while filled < min(PIECE_BYTES, size):
             count = peer.recv_into(buffer[filled : min(PIECE_BYTES, size)])
             if not count:
-                raise ConnectionError("the peer ended in the middle")
+                raise ConnectionError("the peer closed the connection during a transfer")
             filled += count
         size -= filled
         yield buffer[:filled]

@@ -1,4 +1,4 @@
-"""A gateway beside the grid's own client, in the same run.
+"""Compare the throughput of the gateway and the native client in the same run.
 
     python -m benchmarks.gateway [--mib 1024] [--files 2000] [--idle 1000] [--runs 3] [--json FILE]
 
@@ -51,7 +51,7 @@ IN_FLIGHT = 64
 CRT = TransferConfig(
     preferred_transfer_client="crt", multipart_chunksize=16 * MIB, max_concurrency=3
 )
-"""boto3's client in C, as docs/s3.md has it."""
+"""The configuration of boto3's CRT client that docs/s3.md recommends."""
 
 
 def main() -> None:
@@ -85,12 +85,12 @@ def main() -> None:
 
 
 class Gateway:
-    """What programs know of it."""
+    """The address and credentials of a gateway, with helpers to send it requests."""
 
     def __init__(self, local: LocalGrid) -> None:
         self.environment = read_environment(local.folder)
-        os.environ.update(self.environment)  # where boto3 looks
-        os.environ["SSL_CERT_FILE"] = self.environment["AWS_CA_BUNDLE"]  # and what it has in C
+        os.environ.update(self.environment)  # for boto3
+        os.environ["SSL_CERT_FILE"] = self.environment["AWS_CA_BUNDLE"]  # for its CRT client
         self.address = self.environment["FILEGRID_WEB_URL"]
         self.user = ":".join(
             self.environment[name] for name in ("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")
@@ -106,7 +106,7 @@ class Gateway:
         return connection
 
     def ask(self, method: str, path: str, body: bytes | None = None) -> bytes:
-        """Over a connection of this thread's own."""
+        """Send a request over this thread's connection, and return the response body."""
         if not hasattr(self._own, "connection"):
             self._own.connection = self.connect()
         connection: http.client.HTTPSConnection = self._own.connection
@@ -123,7 +123,7 @@ class Gateway:
 
     @contextmanager
     def idle(self, count: int) -> Iterator[None]:
-        """So many connections that ask nothing."""
+        """Hold `count` idle connections open."""
         with ExitStack() as open_ones:
             for _ in range(count):
                 open_ones.callback(self.connect().close)
@@ -131,7 +131,7 @@ class Gateway:
 
 
 class Large:
-    """One large file, in and out, each way in turn."""
+    """The benchmark that uploads and downloads one large file with each client in turn."""
 
     def __init__(self, local: LocalGrid, gateway: Gateway, source: Path) -> None:
         self._local = local
@@ -167,7 +167,7 @@ class Large:
 def one_run(
     local: LocalGrid, gateway: Gateway, count: int, idle: int, found: dict[str, list[float]]
 ) -> None:
-    """Small files, by both ways."""
+    """Measure small writes and reads with the native client and over HTTPS."""
     data = os.urandom(FILE_BYTES)
 
     def measure(name: str, work: Callable[[], object]) -> None:

@@ -1,4 +1,4 @@
-"""Patterns of what a sync leaves out, as rsync's most used ones:
+"""Exclude patterns for sync, which follow the most common forms of rsync's patterns:
 
 ========== =======================================================================================
 `*.tmp`    everything of such a name, at any depth
@@ -42,9 +42,9 @@ _CLASSES = {
 
 
 class Excludes:
-    """False where there are no patterns.
+    """A set of exclude patterns. An empty set is false.
 
-    :raises InvalidRequest: where one means nothing.
+    :raises InvalidRequest: if a pattern is invalid.
     """
 
     def __init__(self, patterns: Sequence[str] = ()) -> None:
@@ -56,7 +56,10 @@ class Excludes:
         return self._folders is not None
 
     def match(self, path: str, *, is_folder: bool) -> bool:
-        """:param path: from the folder that is synced on, with no slash at its ends."""
+        """Return whether a path is excluded.
+
+        :param path: relative to the synced folder, without leading or trailing slashes.
+        """
         pattern = self._folders if is_folder else self._files
         return pattern is not None and pattern.fullmatch(path) is not None
 
@@ -72,20 +75,22 @@ def _any_of(patterns: Sequence[str]) -> re.Pattern[str] | None:
     try:
         return re.compile("|".join(f"(?:{_regex(one)})" for one in patterns), re.DOTALL)
     except re.error as error:
-        raise InvalidRequest(f"no pattern: {error}", " ".join(patterns)) from None
+        raise InvalidRequest(f"invalid exclude pattern: {error}", " ".join(patterns)) from None
 
 
 def _regex(pattern: str) -> str:
     body = pattern.removesuffix("/")
     if not body.strip("/"):
-        raise InvalidRequest("this excludes nothing, or everything", pattern or "''")
+        raise InvalidRequest(
+            "the exclude pattern is empty or consists only of slashes", pattern or "''"
+        )
     start = "" if body.startswith("/") else "(?:.*/)?"
     body = body.removeprefix("/")
     return start + (_TOKENS.sub(_translated, body) if _WILD.search(body) else re.escape(body))
 
 
 def _translated(token: re.Match[str]) -> str:
-    if token["inside"]:  # the folder, and all that is below it
+    if token["inside"]:  # the folder and everything below it
         return "(?:/.*)?"
     if token["deep"]:
         return ".*"
@@ -105,7 +110,7 @@ def _in_set(found: re.Match[str]) -> str:
     if found[1] is None:
         return "\\" + found[0]
     if found[1] not in _CLASSES:
-        raise InvalidRequest("there is no such class of letters", found[0])
+        raise InvalidRequest("unknown character class in an exclude pattern", found[0])
     return _CLASSES[found[1]]
 
 

@@ -1,4 +1,4 @@
-"""What the file system of a target makes of names and times. Everything here blocks."""
+"""Detect how a local file system stores names and times. All functions here block."""
 
 from __future__ import annotations
 
@@ -11,26 +11,30 @@ from typing import NamedTuple
 from filegrid.client.local.partial_file import new_partial, partial_name
 
 _TIME_NS = 1_000_000_001_987_654_321
-"""An odd second: some keep only even ones."""
+"""The timestamp used for probing. Its second is odd, because some file systems store only even
+ones.
+"""
 
 _TICKS_NS = (1, 100, 1_000, 1_000_000, 1_000_000_000, 2_000_000_000)
 
 
 class FileSystem(NamedTuple):
-    """:ivar folds_case: whether `File` and `file` are one name, as on most of macOS and Windows.
-    :ivar tick_ns: times are kept as multiples of this.
+    """The case sensitivity and timestamp resolution of a file system.
+
+    :ivar folds_case: whether `File` and `file` are the same name, as is usual on macOS and Windows.
+    :ivar tick_ns: the resolution of timestamps, in nanoseconds.
     """
 
     folds_case: bool = False
     tick_ns: int = 1
 
     def kept(self, time_ns: int | None) -> int | None:
-        """What becomes of a time there."""
+        """Return a timestamp rounded down to this file system's resolution."""
         return None if time_ns is None else time_ns // self.tick_ns * self.tick_ns
 
 
 def try_out(folder: Path, token: str) -> FileSystem:
-    """Make a file there, and see. Where that is not possible, it is taken for an ordinary one."""
+    """Probe a folder's file system with a temporary file. Return the defaults if that fails."""
     path = folder / partial_name("Tried", token)
     try:
         os.close(new_partial(path, 0o600))
@@ -48,5 +52,7 @@ def try_out(folder: Path, token: str) -> FileSystem:
 
 
 def folded(name: str) -> str:
-    """The same for all spellings that such a file system takes for one name."""
+    """Return a key that is equal for all names that a case-insensitive file system treats as
+    one.
+    """
     return unicodedata.normalize("NFC", unicodedata.normalize("NFC", name).casefold())

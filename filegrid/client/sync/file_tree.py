@@ -1,7 +1,8 @@
 """The interface between a transfer and each of its two sides: a tree of folders, files and links.
 
-A transfer reads one :class:`FileTree` and changes another. It sees only names and :class:`Looks`.
-The target moves the bytes, because the fastest way to do that depends on both kinds of tree.
+A transfer reads one :class:`FileTree` and changes another. It sees only names and
+:class:`EntryInfo`. The target moves the bytes, because the fastest way to do that depends on both
+kinds of tree.
 """
 
 from __future__ import annotations
@@ -24,20 +25,20 @@ class Entry(Protocol):
 
     @property
     def name(self) -> str:
-        """Its name, spelled as in the grid."""
+        """The entry's name, spelled as in the grid."""
 
     @property
     def location(self) -> str:
-        """Its path, in the notation of its tree."""
+        """The entry's path, in the notation of its tree."""
 
     @property
     def looks(self) -> Looks: ...
 
 
 S = TypeVar("S", bound=Entry)
-"""The entries of the source."""
+"""The entry type of the source tree."""
 T = TypeVar("T", bound=Entry)
-"""The entries of the target, or of the tree in question."""
+"""The entry type of the target tree, or of the tree that is being defined."""
 T_contra = TypeVar("T_contra", bound=Entry, contravariant=True)
 
 
@@ -45,21 +46,21 @@ class Folder(NamedTuple):
     """A folder that is being transferred."""
 
     source: str
-    """Its location in the source."""
+    """The folder's location in the source."""
     target: str
-    """Its location in the target."""
+    """The folder's location in the target."""
     inner: str
-    """Its path below the root, with a trailing slash; empty for the root."""
+    """The folder's path below the root, with a trailing slash; empty for the root."""
     is_new: bool
-    """Whether the target is known to have nothing in it."""
+    """Whether the target folder is known to be empty."""
 
 
 @dataclass(slots=True)
 class Pair(Generic[S, T]):
-    """The source's and the target's entry of one name. Either may be missing.
+    """The source and target entries that have the same name. Either may be missing.
 
-    :ivar source_looks: as the target would store them.
-    :ivar target_looks: also None once the transfer has removed the target's entry.
+    :ivar source_looks: the source's metadata, as the target would store it.
+    :ivar target_looks: the target's metadata, or None if the entry is missing or has been removed.
     """
 
     folder: Folder
@@ -82,12 +83,12 @@ class Pair(Generic[S, T]):
 
 @dataclass(frozen=True, slots=True)
 class Page(Generic[T]):
-    """A part of a folder's listing, without the excluded entries.
+    """One page of a folder's listing, without the excluded entries.
 
-    :ivar entries: sorted by name, unless this is the only page.
+    :ivar entries: the entries, sorted by name unless this is the only page.
     :ivar last: the name up to which the listing is now complete; None on the last page.
-    :ivar left_out: why entries that cannot be transferred are not listed.
-    :ivar unreadable: the names among those that exist, so the target must keep them.
+    :ivar left_out: an error for each entry that was omitted because it cannot be transferred.
+    :ivar unreadable: the names of omitted entries that exist, so the target must keep them.
     :ivar failures: errors that make the transfer incomplete.
     """
 
@@ -111,7 +112,7 @@ class Backups(Protocol[T_contra]):
     """A folder that keeps the files which a transfer replaces or deletes."""
 
     inner: str
-    """Its path below the target's root; empty if it is outside."""
+    """The backup folder's path below the target's root; empty if it is outside the target."""
 
     async def save(self, entry: T_contra, inner: str) -> None:
         """Copy a file or link to `inner` in this folder, replacing an earlier backup."""
@@ -162,7 +163,7 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     async def make_root(self, source: Looks) -> bool:
-        """Create the root folder if it is missing, and return whether it was.
+        """Create the root folder if it is missing, and return whether it was missing.
 
         This is also called in a dry run, and then changes nothing.
         """
@@ -196,7 +197,7 @@ class FileTree(ABC, Generic[T, S]):
         """
 
     def has_extra_attributes(self, pair: Pair[S, T]) -> bool:
-        """Return whether the attributes that :class:`Looks` does not cover are up to date."""
+        """Return whether the attributes that :class:`EntryInfo` does not cover are up to date."""
         return True
 
     @abstractmethod
@@ -215,7 +216,7 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     def plan_hard_links(self, groups: Sequence[Sequence[Pair[S, T]]]) -> None:
-        """Announce the files with several names, each as the list of its names."""
+        """Register the groups of hard links. Each group lists the names of one file."""
 
     @abstractmethod
     def note_unchanged(self, pair: Pair[S, T]) -> None:
@@ -223,7 +224,7 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     async def link(self, pair: Pair[S, T], first: Pair[S, T]) -> Linked:
-        """Make `pair` another name of `first`, backing up the file that it replaces."""
+        """Make `pair` a hard link to `first`, backing up the file that it replaces."""
 
     @abstractmethod
     async def finish(self, *, has_failures: bool) -> None:

@@ -21,7 +21,7 @@ class GridEntry(NamedTuple):
     name: str
     stat: Stat
     content: Content | None = None
-    """The opened file, if the listing brought everything that reading needs."""
+    """The opened file, if the listing included its manifest."""
 
     @property
     def location(self) -> str:
@@ -41,7 +41,7 @@ class GridEntry(NamedTuple):
 async def compare_with_local(
     runtime: Runtime, files: Sequence[tuple[Path, Stat]]
 ) -> list[bool | GridError]:
-    """Return for each local file whether it has the digest of the grid file beside it."""
+    """Return for each pair whether the local file has the same digest as the grid file."""
     results: list[bool | GridError] = []
     contents = await runtime.threads.run(read_small, [path for path, _ in files])
     for (path, stat), content in zip(files, contents, strict=True):

@@ -34,11 +34,12 @@ ABANDONED_SECONDS = 86400.0
 """A partial upload that has not grown for this long is abandoned."""
 
 LISTINGS_IN_FLIGHT = 4
-"""Listings with manifests in flight. Each covers a hundred files; with more, a head on a busy
-machine is occupied for so long that it loses its leadership."""
+"""The maximum number of concurrent listings that include manifests. Each covers a hundred files;
+more can keep a head on a busy machine occupied until it loses its leadership.
+"""
 
 MIN_PREFETCHED_FILES = 8
-"""From this many files of one folder on, one listing fetches all their manifests."""
+"""The number of files in one folder from which their manifests are prefetched with a listing."""
 
 _Pair: TypeAlias = Pair[LocalEntry, GridEntry]
 
@@ -87,8 +88,13 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
     async def read_root(self) -> GridEntry:
         is_complete = await self._client.can_list_all(self.root)
         if self._rules.delete and not is_complete:
-            what = "you may read only some of its folders, and the others would be deleted here"
-            raise NotPermitted(what, self.root, advice="sync each of them, or leave out --delete")
+            what = (
+                "cannot sync with --delete: you may read only some of the source's folders, so "
+                "the others would be deleted from the target"
+            )
+            raise NotPermitted(
+                what, self.root, advice="sync each readable folder separately, or omit --delete"
+            )
         stat = await self._client.stat(self.root)
         self.root = stat.path
         return GridEntry(self._client, stat.name, stat)
@@ -221,7 +227,9 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 if file.path in self._marks:
                     self._stored[file.path] = outcome
             elif isinstance(outcome, NoSuchPath) and outcome.subject == str(file.source):
-                self._report.noted(f"{outcome.subject}: it was removed meanwhile")
+                self._report.noted(
+                    f"skipped {outcome.subject} because it was removed during the upload"
+                )
             else:
                 self._report.failed(outcome)
             self._report.ended()

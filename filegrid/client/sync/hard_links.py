@@ -1,8 +1,8 @@
-"""Names of one file: hard links here, files that share their chunks in the grid.
+"""Store local hard links in the grid as files that share their chunks.
 
-There each says in its metadata which is the first of them, by its path from the folder that it is
-in. So a folder that is moved or copied keeps its hard links, and does not share them with others;
-a file that is written anew has no such metadata, and is one of its own again.
+Each such file has a metadata entry with the path of the group's first name, relative to its own
+folder. A folder that is moved or copied therefore keeps its hard links and does not share them with
+other folders. A file that is rewritten loses the entry and becomes independent.
 """
 
 from __future__ import annotations
@@ -16,17 +16,19 @@ from filegrid.client import Stat
 KEY = "hard-link"
 
 MAX_MARK_BYTES = 4096
-"""Half of what metadata may have; files with a longer one are stored each by itself."""
+"""The size limit of a hard link marker, half the metadata limit. Beyond it, files are not
+linked.
+"""
 
 
 def mark(path: str, first: str) -> str:
-    """What the file `path` says, where `first` is the first of its names; empty if too long."""
+    """Return the marker that links `path` to the group's first name, or "" if it is too long."""
     found = quote(posixpath.relpath(first, posixpath.dirname(path)))
     return found if len(found) <= MAX_MARK_BYTES else ""
 
 
 def first_of(stat: Stat) -> str | None:
-    """The path of the first name of a file; None where it has no others."""
+    """Return the first name of a file's hard link group, or None if it is not hard-linked."""
     found = stat.metadata.get(KEY)
     if not found or stat.kind != "file":
         return None

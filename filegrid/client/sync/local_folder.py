@@ -1,4 +1,4 @@
-"""Folders of this machine, as transfers of whole trees see them. Everything here blocks."""
+"""Local file system operations for transfers of whole trees. All functions here block."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ OWNER_BITS = 0o700
 
 
 class LocalEntry(NamedTuple):
-    """Something in a folder, or named by itself.
+    """A local file, link or folder, found in a listing or named by the user.
 
-    :ivar name: as the grid has it.
-    :ivar link: where it leads, of a link that is not followed.
+    :ivar name: the name, spelled as in the grid.
+    :ivar link: the target of a symbolic link that is not followed.
     """
 
     path: Path
@@ -49,12 +49,12 @@ class LocalEntry(NamedTuple):
 
     @property
     def inode(self) -> tuple[int, int]:
-        """With its device: the same for all names of one file."""
+        """The device and inode numbers, which all hard links to a file share."""
         return self.info.st_dev, self.info.st_ino
 
     @property
     def looks(self) -> Looks:
-        """As the grid would keep them."""
+        """The entry's metadata, as the grid would store it."""
         info = self.info
         time_ns = info.st_mtime_ns if -MAX_NS <= info.st_mtime_ns < MAX_NS else None
         if self.link:
@@ -67,10 +67,10 @@ class LocalEntry(NamedTuple):
 
 @dataclass(slots=True)
 class Found:
-    """What there is, in the order of the names, and why the rest is left out.
+    """The entries of a local folder, sorted by name, and an error for each omitted entry.
 
-    :ivar names_left_out: of these, as the grid has them.
-    :ivar unfinished: what downloads are writing to, or left behind.
+    :ivar names_left_out: the grid names of the omitted entries.
+    :ivar unfinished: the part files of running or interrupted downloads.
     """
 
     entries: list[LocalEntry] = field(default_factory=list)
@@ -82,11 +82,11 @@ class Found:
 def scan(
     folder: Path, inner: str = "", *, follow: bool = False, excludes: Excludes = NOTHING
 ) -> Found:
-    """What is in a folder.
+    """List a local folder.
 
-    :param inner: its path below the folder that is transferred, with a slash behind it.
-    :param follow: take the files to which links lead, instead of the links.
-    :raises GridError: where it cannot be read.
+    :param inner: its path below the transferred folder, with a trailing slash.
+    :param follow: list the targets of symbolic links instead of the links.
+    :raises GridError: if the folder cannot be read.
     """
     found = Found()
     with local_errors(folder), os.scandir(folder) as entries:
@@ -99,7 +99,7 @@ def scan(
                 inner + name, is_folder=one.is_dir(follow_symlinks=False)
             ):
                 continue
-            with suppress(FileNotFoundError):  # removed since
+            with suppress(FileNotFoundError):  # removed since it was listed
                 info = one.stat(follow_symlinks=False)
                 _add(found, name, Path(one.path), info, follow=follow)
     found.entries.sort(key=lambda entry: entry.name)
@@ -107,9 +107,9 @@ def scan(
 
 
 def gather(sources: Iterable[Path], *, recursive: bool) -> Found:
-    """These files and folders, as if they were in one folder; links to them are followed.
+    """List the given paths as if they were in one folder, following symbolic links.
 
-    :param recursive: whether folders are wanted.
+    :param recursive: whether folders are allowed.
     """
     found = Found()
     names: set[str] = set()
@@ -143,9 +143,9 @@ def _add(found: Found, name: str, path: Path, info: os.stat_result, *, follow: b
                     link = os.fsencode(path.readlink())
                 else:
                     info = path.stat()
-            if follow and stat.S_ISDIR(info.st_mode):  # which may have the link in it
-                raise GridError("it is a link to a folder, and was left out", str(path))
-    except GridError as error:  # also of a link that is to be followed, and leads nowhere
+            if follow and stat.S_ISDIR(info.st_mode):  # following it could loop
+                raise GridError("skipped a symbolic link to a folder", str(path))
+    except GridError as error:  # including a dangling link that should be followed
         found.left_out.append(error)
         found.names_left_out.add(name)
     else:
@@ -153,7 +153,7 @@ def _add(found: Found, name: str, path: Path, info: os.stat_result, *, follow: b
 
 
 def look(path: Path) -> LocalEntry:
-    """What has this path, not what a link there leads to."""
+    """Return the entry at `path`, without following a symbolic link."""
     with local_errors(path):
         info = path.lstat()
         link = os.fsencode(path.readlink()) if stat.S_ISLNK(info.st_mode) else b""
@@ -161,11 +161,12 @@ def look(path: Path) -> LocalEntry:
 
 
 def make_folder(path: Path, mode: int | None) -> bool:
-    """Make a folder below one that is being downloaded; false where it is there already.
+    """Create a subfolder of a download. Return False if it already exists.
 
-    :param mode: that it will have: until then nobody else may do more, and we may write to it.
-    :raises GridError: where something else has the name: a link as well, since what is written
-        below it would go wherever it leads.
+    :param mode: its final permissions. Until they are applied, the owner has full access and others
+        have no more than `mode` allows.
+    :raises GridError: if the name exists and is not a folder. A symbolic link is rejected too,
+        because writes below it could go anywhere.
     """
     with local_errors(path):
         try:
@@ -182,9 +183,9 @@ def make_folder(path: Path, mode: int | None) -> bool:
 def make_link(
     path: Path, target: str, *, modified_ns: int | None, token: str, overwrite: bool
 ) -> None:
-    """Make a symbolic link.
+    """Create a symbolic link.
 
-    :param overwrite: whether a file or link that has the path may be replaced.
+    :param overwrite: whether an existing file or link at `path` may be replaced.
     """
     with local_errors(path):
         if not overwrite:
@@ -202,9 +203,9 @@ def make_link(
 
 
 def make_twin(path: Path, of: Path, *, token: str, overwrite: bool) -> bool:
-    """Make `path` a hard link to the file `of`; false where the file system has none, or no more.
+    """Make `path` a hard link to `of`. Return False if the file system cannot create the link.
 
-    :param overwrite: whether a file or link that has the path may be replaced.
+    :param overwrite: whether an existing file or link at `path` may be replaced.
     """
     temporary = path.with_name(f".twin.filegrid-part-{token}")
     try:
@@ -219,12 +220,12 @@ def make_twin(path: Path, of: Path, *, token: str, overwrite: bool) -> bool:
             try:
                 temporary.replace(path)
             finally:
-                temporary.unlink(missing_ok=True)  # where both were one file already, it stays
+                temporary.unlink(missing_ok=True)  # rename keeps it if both are the same file
     return True
 
 
 class Dress(NamedTuple):
-    """What a file or folder is to look like; None: as it does."""
+    """The permissions and time to set on a path. None leaves an attribute unchanged."""
 
     path: Path
     mode: int | None
@@ -232,7 +233,7 @@ class Dress(NamedTuple):
 
 
 def dress(wanted: Sequence[Dress]) -> list[GridError]:
-    """Give files, folders and links their permission bits and times; returns what went wrong."""
+    """Set the permission bits and times of files, folders and links, and return the errors."""
     errors = []
     for one in wanted:
         try:
@@ -304,7 +305,7 @@ def _unlink_or_list(path: Path) -> list[tuple[str, bool]] | None:
 
 
 def _open(path: Path, info: os.stat_result) -> None:
-    """Let us change what is in a folder of ours; it gets its permissions back in the end."""
+    """Give the owner full access to a folder that we own. The transfer restores its mode later."""
     if info.st_mode & OWNER_BITS != OWNER_BITS and info.st_uid == os.geteuid():
         path.chmod(stat.S_IMODE(info.st_mode) | OWNER_BITS)
 

@@ -40,7 +40,9 @@ from filegrid.client.transfer_report import TransferReport, Usage, transfer_file
 from filegrid.errors import GridError, NotAFolder
 
 SAVES_IN_FLIGHT = 2
-"""Groups of small files being saved: while the disk syncs one group, the next is written."""
+"""The number of batches of small files saved at once, so that one is written while another
+syncs.
+"""
 
 _Pair: TypeAlias = Pair[GridEntry, LocalEntry]
 
@@ -75,8 +77,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         self._folder_attributes: list[Dress] = []  # applied last, since each write changes them
         self._part_files: list[Path] = []
         self._linkable: dict[str, tuple[int, int] | None] = {}
-        """The first name of each file with several, once it is up to date; with its device and
-        inode if it was not rewritten."""
+        """The first name of each hard link group that is up to date, mapped to its device and
+        inode, or to None if it was rewritten.
+        """
         self._first_names: set[str] = set()
 
     # As the source
@@ -85,7 +88,11 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         root = Path(self.root)
         entry = await self._run(look, root.resolve())
         if not entry.is_folder:
-            raise NotAFolder("this is no folder", self.root, advice="a file is sent by 'put'")
+            raise NotAFolder(
+                "the source is not a folder",
+                self.root,
+                advice="upload a single file with 'filegrid put'",
+            )
         return entry
 
     async def list_source(self, folder: Folder) -> AsyncIterator[Page[LocalEntry]]:

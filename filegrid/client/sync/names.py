@@ -11,16 +11,16 @@ import os
 import re
 
 MARK = "\u201b"
-"""A quotation mark that hardly any name has."""
+"""The escape character, a quotation mark that is very rare in file names."""
 
 _FOREIGN = re.compile("[\udc80-\udcff]")
-"""What Python makes of bytes that are no UTF-8."""
+"""The surrogates with which Python represents bytes that are not valid UTF-8."""
 
 _ESCAPED = re.compile(f"{MARK}([89A-F][0-9A-F])")
 
 
 def grid_name(local: str) -> str:
-    """:param local: as Python has it of the file system."""
+    """Return the grid name for a local file name, as Python decoded it."""
     if local.isascii() or (MARK not in local and _FOREIGN.search(local) is None):
         return local
     plain = _ESCAPED.sub(lambda found: _escaped(MARK) + found[1], local)
@@ -28,11 +28,11 @@ def grid_name(local: str) -> str:
 
 
 def local_name(name: str) -> str:
-    """The name that :func:`grid_name` made this of; any other name is itself."""
+    """Invert :func:`grid_name`. A name that it cannot have produced is returned unchanged."""
     if MARK not in name:
         return name
     data = _ESCAPED.sub(lambda found: chr(0xDC00 + int(found[1], 16)), name)
-    found = os.fsdecode(os.fsencode(data))  # bytes that are UTF-8 together are a letter
+    found = os.fsdecode(os.fsencode(data))  # adjacent bytes may form a valid character
     return found if grid_name(found) == name else name
 
 

@@ -1,4 +1,4 @@
-"""`sync`: one folder is made what the other one is."""
+"""The `sync` operation, which makes a target folder match a source folder."""
 
 from __future__ import annotations
 
@@ -36,14 +36,16 @@ async def sync(
     report: TransferReport,
 ) -> Synced:
     """Run :meth:`GridClient.sync`, passing progress and failures to `report`."""
-    if "" in (os.fspath(source), os.fspath(target)):  # which Path takes for the current folder
-        raise InvalidRequest("one of the two folders has no name", advice="the current one is '.'")
+    if "" in (os.fspath(source), os.fspath(target)):  # Path("") would be the current folder
+        raise InvalidRequest(
+            "the source or the target is an empty path", advice="use '.' for the current folder"
+        )
     from_grid, to_grid = _grid_path(source), _grid_path(target)
     if (from_grid is None) == (to_grid is None):
         raise InvalidRequest(
-            "one of the two is in the grid, and begins with grid:/",
+            "exactly one of the source and the target must be a grid path that starts with grid:/",
             f"{os.fspath(source)} {os.fspath(target)}",
-            advice="within the grid 'filegrid cp' copies, and mv moves",
+            advice="to copy or move within the grid, use 'filegrid cp' or 'filegrid mv'",
         )
     if max_delete is not None and not delete:
         raise InvalidRequest("--max-delete requires --delete")
@@ -113,7 +115,7 @@ def _ignore(size: int) -> None:
 
 
 def _grid_path(end: str | os.PathLike[str]) -> str | None:
-    """The path in the grid; None of what is on this machine."""
+    """Return the grid path of a `grid:` argument, or None for a local path."""
     if isinstance(end, str) and end.startswith(IN_GRID):
         return end.removeprefix(IN_GRID)
     return None

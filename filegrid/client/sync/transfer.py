@@ -1,8 +1,8 @@
 """Transfer a folder from one file tree to another.
 
-Both sides are listed folder by folder and compared by name; only what differs is moved. What the
-source does not have is removed at the very end, and only if all before it went well: a folder that
-could not be read looks as if it were empty.
+Both sides are listed folder by folder and compared by name, and only differences are transferred.
+Entries that the source lacks are deleted last, and only if there were no errors, because an
+unreadable folder would look empty.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from filegrid.client.transfer_report import (
 )
 from filegrid.errors import AlreadyExists, GridError, IsAFolder, Unavailable
 
-IS_MOUNTED = "is its disk mounted? To empty the target, remove what is in it"
+IS_MOUNTED = "check that its disk is mounted; to empty the target, remove its contents directly"
 
 SYSTEM_NAMES = frozenset(
     {"lost+found", ".DS_Store", ".Trashes", ".fseventsd", ".Spotlight-V100", ".snapshot", ".zfs"}
@@ -41,15 +41,16 @@ SYSTEM_NAMES = frozenset(
 
 @dataclass(slots=True)
 class Synced:
-    """What a transfer did, or would do.
+    """The counts of what a transfer did, or would do in a dry run.
 
-    :ivar sent: files and links that were moved; `sent_bytes` of them, but not what was there
-        already, or under another name.
-    :ivar unchanged: those that were there already.
-    :ivar updated: of these, how many got other permissions or another time; also folders that got
-        other permissions.
-    :ivar deleted: what was removed; a folder with all that was in it is one.
-    :ivar left_out: what cannot be on the other side.
+    :ivar sent: the number of files and links that were transferred.
+    :ivar sent_bytes: the bytes transferred, excluding data that the target already had under any
+        name.
+    :ivar unchanged: the number of files and links whose contents were already up to date.
+    :ivar updated: the number of unchanged files and links that got new permissions or a new time,
+        plus folders that got new permissions.
+    :ivar deleted: the number of entries removed; a folder counts as one, whatever it contained.
+    :ivar left_out: the number of entries that the target cannot store.
     :ivar skipped_newer: files that `update` skipped because they are newer in the target.
     :ivar replaced_newer: files that were replaced although they were newer in the target.
     """
@@ -66,7 +67,7 @@ class Synced:
 
 
 class Tally:
-    """Counts the bytes, failures and omissions of a transfer, and passes them on to `report`.
+    """A counter of a transfer's bytes, failures and omissions, which passes them on to `report`.
 
     :ivar report: the report that the transfer and both of its trees write to.
     """
@@ -147,7 +148,7 @@ class Transfer(Generic[S, T]):
         if file_system.folds_case:
             pairs, clashes = fold_case([pair async for page in pages for pair in page])
             for pair, other in clashes:
-                what = f"the file system takes its name for {other!r}"
+                what = f"the name clashes with {other!r} on this case-insensitive file system"
                 self._report.failed(AlreadyExists(what, self._target.location_of(pair)))
             yield [as_stored(pair, file_system) for pair in pairs]
             return
@@ -169,7 +170,7 @@ class Transfer(Generic[S, T]):
                 await self._take(pairs, below)
         except Unavailable:
             raise
-        except GridError as error:  # as where somebody removed it meanwhile
+        except GridError as error:  # for example, the folder was removed concurrently
             self._report.failed(error)
 
     async def _take(self, pairs: Sequence[Pair[S, T]], below: list[Folder]) -> None:
@@ -186,7 +187,7 @@ class Transfer(Generic[S, T]):
             if looks.kind == "folder":
                 folders.append(pair)
             elif looks.kind == "other":
-                what = "a socket, pipe or device was left out"
+                what = "skipped a socket, pipe or device"
                 self._report.leave_out(GridError(what, source.location))
             elif self._rules.update and is_newer(pair.target_looks, pair.source_looks):
                 self._skip(pair)
@@ -210,7 +211,7 @@ class Transfer(Generic[S, T]):
         self._report.ended()
 
     async def _enter_all(self, pairs: Sequence[Pair[S, T]]) -> list[Folder]:
-        """Those that can be gone on with."""
+        """Create or update the target folders, and return those for which this succeeded."""
         entered: dict[str, Folder] = {}
 
         async def enter(pair: Pair[S, T]) -> None:
@@ -238,7 +239,7 @@ class Transfer(Generic[S, T]):
         return [entered[pair.name] for pair in pairs if pair.name in entered]
 
     async def _sort(self, pairs: Sequence[Pair[S, T]]) -> None:
-        """Do with files and links what their looks, or their bytes, say."""
+        """Send, keep or reject each file and link, based on its metadata or contents."""
         send, compare = [], []
         for pair in pairs:
             assert pair.source_looks is not None
@@ -254,9 +255,9 @@ class Transfer(Generic[S, T]):
             elif step is Step.CLEAR:
                 self._refuse(
                     IsAFolder(
-                        "a folder is in the way",
+                        "cannot replace a folder with a file or link",
                         self._target.location_of(pair),
-                        advice="move it away",
+                        advice="move or remove the folder first",
                     )
                 )
             else:
@@ -288,7 +289,7 @@ class Transfer(Generic[S, T]):
             await self._files.add(transfer_file(update, self._report))
 
     def _kept(self, pair: Pair[S, T]) -> bool:
-        """Note that it is there; whether it looks as it should, too."""
+        """Count an unchanged file, and return whether its attributes are up to date too."""
         self.done.unchanged += 1
         self._report.kept(pair.size)
         is_dressed = self._is_dressed(pair) and self._target.has_extra_attributes(pair)
@@ -298,7 +299,7 @@ class Transfer(Generic[S, T]):
         return is_dressed
 
     def _is_dressed(self, pair: Pair[S, T]) -> bool:
-        """Whether what is there has the permissions and time that it should have."""
+        """Return whether the target already has the required permissions and time."""
         source, target = pair.source_looks, pair.target_looks
         if not self._rules.dresses or source is None or target is None:
             return True
@@ -386,15 +387,15 @@ class Transfer(Generic[S, T]):
         return self._files
 
     async def _clear(self) -> None:
-        """Remove what the source does not have, and folders that are in the way of its files.
+        """Delete entries that the source lacks, and folders that are in the way of its files.
 
-        :raises GridError: where the source has nothing at all.
+        :raises GridError: if the source is empty and there are entries to delete.
         """
         if self._is_empty and self._extras:
-            what = "this source is empty, and nothing was deleted"
+            what = "the source is empty, so nothing was deleted"
             raise GridError(what, self._source.root, advice=IS_MOUNTED)
         if self.done.failed:
-            self._report.noted("nothing was deleted, as not all went well before")
+            self._report.noted("nothing was deleted because the transfer had errors")
             return
         removed: set[str] = set()
 
@@ -448,10 +449,10 @@ class Transfer(Generic[S, T]):
                     found += [pair_of(folder, None, entry) for entry in page.entries]
         return found
 
-    # What is told
+    # Error reporting
 
     async def _safely(self, work: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
-        """What is wrong with one is told, and the others go on."""
+        """Run `work` and report its failure, so that the transfer continues with other entries."""
         try:
             await work()
         except Unavailable:
@@ -460,6 +461,6 @@ class Transfer(Generic[S, T]):
             self._report.failed(error)
 
     def _refuse(self, error: GridError) -> None:
-        """Of a file that was expected."""
+        """Report that a file that was already counted as expected has failed."""
         self._report.failed(error)
         self._report.ended()

@@ -1,4 +1,4 @@
-"""Uploads of whole folders: what is asked for, and by which rules."""
+"""Upload folders to the grid."""
 
 from __future__ import annotations
 
@@ -32,15 +32,15 @@ async def upload_folder(
     follow: bool = False,
     checksum: bool = False,
 ) -> None:
-    """Make the folder `path` hold all that the local folder `source` holds.
+    """Upload the contents of the local folder `source` into the grid folder `path`.
 
-    It may exist; so may folders below it. A file that is there already is left as it is, and one
-    that is not the same is replaced only with `overwrite`. Permission bits and times go with files
-    and folders. Links stay links; what is none of these is left out by name.
+    The folder and its subfolders may already exist. Identical files are skipped, and files that
+    differ are replaced only with `overwrite`. Permission bits, times and symbolic links are
+    preserved. Other kinds of entries are skipped and reported by name.
 
-    :param follow: store the files to which links lead, instead of the links.
-    :param checksum: read files of the same length and time, too, to see whether they are the same.
-    :raises GridError: where `path` cannot be made, or nothing can be done any more.
+    :param follow: store the targets of symbolic links instead of the links.
+    :param checksum: also compare the contents of files that have the same size and time.
+    :raises GridError: if `path` cannot be created or the transfer cannot continue.
     """
     rules = Rules(
         overwrite=overwrite,
@@ -77,8 +77,10 @@ async def upload_into(
     follow: bool = False,
     checksum: bool = False,
 ) -> None:
-    """Upload files, and folders where `recursive`, each under its own name into the folder `path`,
-    which exists; otherwise as :func:`upload_folder`."""
+    """Upload each of `sources` under its own name into the existing grid folder `path`.
+
+    Folders require `recursive`. The other options are those of :func:`upload_folder`.
+    """
     top = await client.stat(path)
     if not top.is_folder:
         raise NotAFolder("this is a file, not a folder", path)
@@ -107,7 +109,7 @@ async def _upload(
     recursive: bool = True,
 ) -> Transfer[LocalEntry, GridEntry]:
     keeps_attributes = (await client.settings()).level >= Level.ATTRIBUTES
-    if not keeps_attributes:  # nor can those heads store links
+    if not keeps_attributes:  # such heads cannot store links either
         report.noted(ATTRIBUTES_NOT_STORED)
         rules = replace(rules, follow=True, dresses=False)
     tally = Tally(report)
