@@ -2,7 +2,7 @@
 
     python -m benchmarks.appends [--mb 60] [--appends 50] [--json FILE]
 
-What is written is what the folders of the chunk servers grew by, three replicas of everything.
+The bytes written are the growth of the chunk servers' folders, which includes all three replicas.
 """
 
 from __future__ import annotations

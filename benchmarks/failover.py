@@ -2,10 +2,10 @@
 
     python -m benchmarks.failover [--failovers 20] [--handovers 10] [--clients 8] [--json FILE]
 
-Starts a grid in a temporary folder, keeps clients creating empty files, first undisturbed, then
-kills the leader with SIGKILL again and again, and prints the longest pause that any client saw each
-time, with the median and the worst. Then the same for planned handovers. Every acknowledged create
-is looked for in the end. Bounded in time; removes its grid afterwards.
+Clients create empty files in a temporary grid, at first undisturbed. The benchmark then repeatedly
+kills the leader with SIGKILL, records the longest pause of any client each time, and prints the
+median and the worst. It does the same for planned handovers, and finally verifies that every
+acknowledged file exists. The run is bounded in time and removes its grid.
 """
 
 from __future__ import annotations

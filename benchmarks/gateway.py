@@ -2,10 +2,10 @@
 
     python -m benchmarks.gateway [--mib 1024] [--files 2000] [--idle 1000] [--runs 3] [--json FILE]
 
-Starts a grid with one gateway. Moves one large file by curl (HTTPS), by boto3 (S3, as it does by
-default, and by its client in C) and by the client, in turn; then files of 4 KiB with 64 in flight,
-over HTTPS and by the client, also while so many other connections to the gateway are idle; with
---files 0 none.
+The benchmark starts a grid with one gateway. It transfers one large file with curl (HTTPS), boto3
+(S3, with the default and the CRT client) and the native client. It then transfers 4 KiB files, 64
+at a time, over HTTPS and with the native client, and again with --idle idle connections to the
+gateway. --files 0 skips the small files.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
 """Exclude patterns for sync, which follow the most common forms of rsync's patterns:
 
 ========== =======================================================================================
-`*.tmp`    everything of such a name, at any depth
-`cache/`   only folders, with all that is in them
-`/build`   only in the folder that is synced itself, not further below
-`doc/*.ps` what has a path that ends so
+`*.tmp`    any entry with a matching name, at any depth
+`cache/`   only folders, including their contents
+`/build`   only directly in the synced folder
+`doc/*.ps` any entry whose path ends with this pattern
 `a/**`     everything below `a`, but not `a`
 ========== =======================================================================================
 
-`*` is any text without a slash, `**` any text, `?` a letter, `[a-z]` one of these, `[!a-z]` any
-other, `[[:alpha:]]` one of a class; beside any of these a backslash takes from the letter behind it
-what it means.
+`*` matches any text without a slash, `**` any text, `?` one character, `[a-z]` one of a set,
+`[!a-z]` one outside a set, and `[[:alpha:]]` one of a class. In a pattern that has a wildcard, a
+backslash escapes the next character.
 """
 
 from __future__ import annotations

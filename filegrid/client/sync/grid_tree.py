@@ -327,8 +327,9 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 with suppress(NoSuchPath, VersionConflict):  # its upload has resumed after all
                     await self._client.remove(stat.path, now=True, if_version=stat.version)
         if self._links_leading_out and not self._rules.exact:
-            text = "links lead out of what was stored; with -L what they lead to is stored"
-            self._report.noted(f"{text}: {self._links_leading_out}")
+            count = self._links_leading_out
+            links = "1 symbolic link points" if count == 1 else f"{count} symbolic links point"
+            self._report.noted(f"{links} outside the uploaded folder; use -L to upload the targets")
 
     # Helpers
 

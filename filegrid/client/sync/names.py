@@ -1,8 +1,8 @@
-"""Names of this machine, which are bytes, as names of the grid, which are UTF-8.
+"""Convert between local file names, which are bytes, and grid names, which are UTF-8.
 
-A byte that is no UTF-8 becomes ``\u201b`` and its two hexadecimal digits: ``caf\\xe9`` is
-``caf\u201bE9`` in the grid. Every other name is the same on both sides; one that only looks like an
-escaped one has its mark escaped, so that each name has just one of the other side.
+A byte that is not valid UTF-8 becomes ``\u201b`` and two hexadecimal digits: ``caf\\xe9`` is
+``caf\u201bE9`` in the grid. Other names are the same on both sides. If a name only looks escaped,
+its escape character is itself escaped, so the mapping is one-to-one.
 """
 
 from __future__ import annotations
