@@ -1,4 +1,4 @@
-"""What services log: whatever anybody calls a file, an event is a line."""
+"""Tests that each log event is one line, whatever characters a file name contains."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ class Lines(SynchronousTestCase):
         observer = LogLines(self.out, "head-1", as_json=as_json)
         return Logger("filegrid.test", observer=observer)
 
-    def test_forged(self) -> None:
-        """A name that looks like a line of the log, and moves the cursor, is a part of its line."""
+    def test_log_injection(self) -> None:
+        """Newlines and terminal escapes in a name are escaped, so it cannot forge a log line."""
         self.log(as_json=False).warn("{path} is gone", path=FORGED)
         line = self.out.getvalue()
         self.assertEqual((line.count("\n"), line.isascii()), (1, True))
@@ -32,7 +32,7 @@ class Lines(SynchronousTestCase):
         self.assertIn("[head-1 filegrid.test#warn] a\\n2026-", line)
 
     def test_json(self) -> None:
-        """Programs find node, level and request; and the text as it was."""
+        """A JSON log line has the node, level, request ID and the original text."""
         trace = Trace(0xAB, lambda: 0.0)
         token = enter(trace)
         self.log(as_json=True).warn("{path} is gone", path=FORGED)
@@ -52,13 +52,13 @@ class Lines(SynchronousTestCase):
             },
         )
 
-    def test_long(self) -> None:
-        """No event fills the disk."""
+    def test_long_event_is_truncated(self) -> None:
+        """A very long event is truncated."""
         self.log(as_json=False).info("{name}", name="x" * 10 * MAX_TEXT_CHARS)
         self.assertLess(len(self.out.getvalue()), MAX_TEXT_CHARS + 200)
 
     def test_traceback(self) -> None:
-        """A bug has its traceback, of which no line could be taken for an event."""
+        """Traceback lines are indented, so that none can be mistaken for an event."""
         for as_json in (False, True):
             try:
                 raise ValueError(FORGED)

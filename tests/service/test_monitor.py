@@ -1,4 +1,4 @@
-"""What a node tells whoever watches it alone, and whom."""
+"""Tests for a node's own health and metrics endpoints."""
 
 from __future__ import annotations
 
@@ -45,7 +45,9 @@ class Watching(SynchronousTestCase):
         return answer.status, answer.body.decode()
 
     def test_health(self) -> None:
-        """Everybody may ask whether it lives, and whether it is ready: why it is not, it says."""
+        """Liveness and readiness need no authentication, and a node that is not ready gives the
+        reason.
+        """
         self.assertEqual(self.ask("/health/live"), (200, "ok\n"))
         self.assertEqual(self.ask("/health/ready"), (503, "the node is starting"))
         self.monitor.started = True
@@ -54,7 +56,7 @@ class Watching(SynchronousTestCase):
         self.assertEqual(self.ask("/health/ready"), (503, "no head leads"))
 
     def test_metrics(self) -> None:
-        """Figures are for who is on this machine, or has a certificate of the grid that is good."""
+        """Metrics require a local connection or a valid certificate of the grid."""
         self.assertEqual(self.ask("/metrics")[0], 403)
         for choices in ({"is_local": True}, {"identity": ANN}):
             status, text = self.ask("/metrics", **choices)
@@ -62,8 +64,8 @@ class Watching(SynchronousTestCase):
             self.assertIn("\nfilegrid_own_chunks 3.0\n", text)
             self.assertIn("\nprocess_open_fds ", text)
 
-    def test_many(self) -> None:
-        """Scrapers that hang cost a bounded number of connections, and keep nobody out."""
+    def test_connection_limit(self) -> None:
+        """Connections are limited, and an idle one is evicted to admit a new one."""
         connections = [self.monitor.connect("x", None) for _ in range(MAX_CONNECTIONS)]
         for one in connections:
             one.is_idle = False
@@ -75,7 +77,7 @@ class Watching(SynchronousTestCase):
             self.monitor.connect("x", None)
 
     def test_local(self) -> None:
-        """Plain HTTP is for addresses that no other machine reaches."""
+        """Only loopback addresses count as local, and so qualify for plain HTTP."""
         for host, wanted in (
             *(("127.0.0.1", True), ("::1", True), ("localhost", True)),
             *(("0.0.0.0", False), ("::", False), ("192.0.2.7", False), ("node.example", False)),

@@ -1,4 +1,6 @@
-"""Services refuse a platform that lacks a required feature, and do without optional ones."""
+"""Tests that services reject a platform that lacks a required feature, and work without optional
+ones.
+"""
 
 from __future__ import annotations
 
