@@ -94,7 +94,7 @@ groups:
           description: >-
             The other nodes take over its work and re-replicate its data. Restart the node, or remove it
             from the grid if it will not return.
-          manual: docs/healing.md#servers-and-their-states
+          manual: docs/healing.md#chunk-server-states
 
       - alert: FileGridDiskNotGood
         expr: filegrid_disk_state{state="good"} == 0
@@ -168,4 +168,4 @@ groups:
           description: >-
             Each change pauses all writes for a second or more. 'filegrid events' shows why the leaders
             were deposed. The usual causes are a slow disk, an overloaded machine, or network problems.
-          manual: docs/health.md#from-a-probe-to-a-verdict
+          manual: docs/health.md#failure-detection
