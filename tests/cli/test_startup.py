@@ -59,7 +59,7 @@ class Startup(HeadCase):
         self.assertEqual(set(HEAVY).intersection(modules.split()), set())
 
 
-class Copies(SynchronousTestCase):
+class DuplicatedConstants(SynchronousTestCase):
     """Constants that are duplicated to avoid importing the modules that define them."""
 
     def test_protocol_constants(self) -> None:

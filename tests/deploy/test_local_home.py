@@ -157,7 +157,7 @@ class MakeTests(HomeTest):
         self.assertFalse(self.folder.exists())
 
 
-class SameTests(HomeTest):
+class ExistingGridTests(HomeTest):
     """Flags of `up` for an existing grid."""
 
     home = Home(shape=SHAPE, ports={})

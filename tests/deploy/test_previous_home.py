@@ -15,7 +15,7 @@ from filegrid.deploy.surviving_state import recency
 from filegrid.protocol.wire.backup_pb2 import BackupHeader
 
 
-class FurtherDisks(SynchronousTestCase):
+class ExtraDisks(SynchronousTestCase):
     def setUp(self) -> None:
         self.top = Path(self.mktemp()).resolve()
         self.disk = self.top / "disk"

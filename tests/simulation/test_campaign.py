@@ -39,7 +39,7 @@ print(*[Campaign(Scenario(seconds=15.0), seed).run().digest for seed in {seeds}]
 """
 
 
-class Alike(SynchronousTestCase):
+class Determinism(SynchronousTestCase):
     def test_across_processes(self) -> None:
         """Two runs of a seed are identical, regardless of earlier runs in the process and of
         PYTHONHASHSEED.
@@ -63,7 +63,7 @@ class Alike(SynchronousTestCase):
         self.assertNotEqual(Campaign(short, 1).run().digest, Campaign(short, 2).run().digest)
 
 
-class Ended(SynchronousTestCase):
+class Cleanup(SynchronousTestCase):
     def test_no_memory_leak(self) -> None:
         """A finished campaign is garbage-collected, including the nodes that were killed during
         it.
@@ -80,7 +80,7 @@ class Ended(SynchronousTestCase):
         self.assertEqual([disk for disk in disks if disk() is not None], [])
 
 
-class Strikes(SynchronousTestCase):
+class FaultSchedules(SynchronousTestCase):
     def test_subset_of_faults(self) -> None:
         """Omitting some faults does not change the remaining ones."""
         scenario = Scenario(seconds=600)
@@ -166,7 +166,7 @@ def _seeds(first: int) -> Callable[[Seeds], None]:
 BEFORE = FAULTS[: FAULTS.index("fill-heads")]
 
 
-class Found(SynchronousTestCase):
+class Regressions(SynchronousTestCase):
     """Regression runs: seeds that once violated an invariant. Later code changes may have altered
     these runs.
     """

@@ -12,7 +12,7 @@ from filegrid.simulation.machine import temp_folder as rooms
 from filegrid.simulation.machine.temp_folder import room
 
 
-class Room(SynchronousTestCase):
+class TempFolder(SynchronousTestCase):
     def folder(self) -> Path:
         folder = Path(self.mktemp()).resolve()
         folder.mkdir()

@@ -52,7 +52,7 @@ class CleanUpTests(SynchronousTestCase):
         self.assertEqual(self.ends(KeyboardInterrupt())[0], 130)
 
 
-class MeanwhileTests(SynchronousTestCase):
+class FaultTimingTests(SynchronousTestCase):
     """Fault injection during a transfer."""
 
     def demo(self) -> _Demo:

@@ -29,7 +29,7 @@ from tests.net.pki_fixtures import GRID_ID, folder
 HEADS = ("10.0.0.1:7101", "10.0.0.2:7101")
 
 
-class Written(RunTest):
+class JoinedHomes(RunTest):
     def setUp(self) -> None:
         self.folder = Path(self.mktemp())
 

@@ -16,7 +16,7 @@ from filegrid.errors import GridError
 from filegrid.mount import binding, mount_point
 
 
-class Ends(SynchronousTestCase):
+class ExitHandling(SynchronousTestCase):
     def end_by(self, error: RuntimeError) -> None:
         """Serve a mount whose FUSE binding raises `error` after it has become ready."""
         mounted = threading.Event()

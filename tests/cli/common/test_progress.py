@@ -13,7 +13,7 @@ from filegrid.client.tree import Usage
 MB = 1000 * 1000
 
 
-class Tallies(SynchronousTestCase):
+class ProgressLine(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 100.0
         self.tally = ProgressCounter(lambda: self.now)
@@ -58,7 +58,7 @@ class Terminal(io.StringIO):
         return True
 
 
-class Shown(SynchronousTestCase):
+class ProgressDisplay(SynchronousTestCase):
     def test_hidden_while_typing(self) -> None:
         """No progress is drawn while the user types the input on the terminal."""
         for is_typed in (False, True):

@@ -10,14 +10,14 @@ from filegrid.model import Identity, Role
 from tests.client.fake_head import GRID_ID, World
 
 
-class PatienceTests(SynchronousTestCase):
+class RetryBudgetTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.world = World()
         runtime = self.world.runtime(Identity(GRID_ID, Role.CLIENT, "client-1"))
-        self.patience = RetryBudget(runtime, 10)
+        self.budget = RetryBudget(runtime, 10)
 
     def pause(self, at_least_seconds: float = 0.0) -> Deferred[bool]:
-        return Deferred.fromCoroutine(self.patience.pause(at_least_seconds))
+        return Deferred.fromCoroutine(self.budget.pause(at_least_seconds))
 
     def test_pauses(self) -> None:
         """Pauses between retries are capped, and retries stop when the budget is spent."""
@@ -39,5 +39,5 @@ class PatienceTests(SynchronousTestCase):
     def test_renewed(self) -> None:
         """Renewing the budget restores the full timeout."""
         self.world.advance(9)
-        self.patience.renew()
-        self.assertGreater(self.patience.left_seconds, 9.9)
+        self.budget.renew()
+        self.assertGreater(self.budget.left_seconds, 9.9)

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.client.edit.scratch import Scratch
 
 
-class Machines(SynchronousTestCase):
+class ScratchTests(SynchronousTestCase):
     def test_no_folder(self) -> None:
         """Without a writable temporary folder, pending writes are kept in memory."""
 

@@ -26,7 +26,7 @@ from filegrid.protocol.wire.values_pb2 import Node
 from tests.client.fake_head import GRID_ID, ScriptedHead, World
 
 
-class Together(SynchronousTestCase):
+class ChangeBatches(SynchronousTestCase):
     def setUp(self) -> None:
         self.world = World()
         self.head = ScriptedHead(self.world, "head-1")

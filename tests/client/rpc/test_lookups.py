@@ -20,7 +20,7 @@ def answer(path: str) -> Node | Exception:
     return NoSuchPath("no such file or folder", path) if path.endswith("x") else Node(path=path)
 
 
-class Together(SynchronousTestCase):
+class LookupBatches(SynchronousTestCase):
     def setUp(self) -> None:
         self.world = World()
         self.head = ScriptedHead(self.world, "head-1")

@@ -357,7 +357,7 @@ class Changes(SessionCase):
         self.failureResultOf(answer, DeadlineExceeded)
 
 
-class Lives(SessionCase):
+class Lifecycle(SessionCase):
     def opened(self) -> int:
         opening = self.begin(self.session.opened())
         self.world.advance(0.2)

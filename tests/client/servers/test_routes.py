@@ -48,7 +48,7 @@ class Planning(SynchronousTestCase):
                 self.assertTrue(set(apart).isdisjoint(pairwise(part)))
 
 
-class Avoiding(SynchronousTestCase):
+class Backoff(SynchronousTestCase):
     def test_longer_each_time(self) -> None:
         """The backoff doubles with each failure up to a limit, and resets after a period without
         failures.

@@ -12,7 +12,7 @@ from filegrid.protocol.wire.head_pb2 import Listing, Total
 from filegrid.protocol.wire.values_pb2 import NODE_KIND_FOLDER, Node
 
 
-class WeighTests(SynchronousTestCase):
+class DiskUsageTests(SynchronousTestCase):
     def test_deep(self) -> None:
         """The depth of a tree is not limited by Python's stack."""
         depth = sys.getrecursionlimit() + 10
