@@ -83,9 +83,7 @@ class AgainstChunkServers(HostileCase):
         )
 
     def test_all_transfers(self) -> None:
-        """A client that opens as many transfers as it can and sends nothing does not starve
-        others.
-        """
+        """A client that opens all the transfers it can and stalls does not starve others."""
         links = [self.link(machine) for machine in self.grid.chunk_servers]
         small = values_pb2.ChunkRef(length=1, digest=bytes(32))
         for link in links:

@@ -26,9 +26,7 @@ GRACE = {"collection_grace_seconds": 5, "trash_seconds": 0}
 
 class ServersFail(GridCase):
     def test_killed_during_uploads(self) -> None:
-        """Uploads succeed when a chunk server is killed midway, and their chunks are then
-        repaired.
-        """
+        """Uploads succeed when a server is killed midway, and their chunks are repaired."""
         data = [content(6 * CHUNK, seed) for seed in range(4)]
         uploads = [
             self.begin(self.client.write_bytes(f"/f{number}", one))
@@ -64,9 +62,7 @@ class ServersFail(GridCase):
         self.assertEqual(self.read("/f"), data)
 
     def test_begun_on_a_hanging_disk(self) -> None:
-        """Chunk writes that were abandoned while a disk hung are released when the disk
-        recovers.
-        """
+        """Chunk writes abandoned on a hung disk are released when the disk recovers."""
         machine = self.grid.machine("chunk-1")
         machine.hang_disk()
         other = self.new_client("client-2", timeout_seconds=2)
@@ -168,9 +164,7 @@ class HeadFails(GridCase):
         self.assertEqual(self.status().epoch, 2)
 
     def test_lost_data(self) -> None:
-        """A single head that lost its data refuses to start instead of creating an empty grid
-        (R1).
-        """
+        """A single head that lost its data refuses to start with an empty grid (R1)."""
         self.grid.head.crash()
         self.grid.head.disk.wipe()
         with self.assertRaises(InvalidRequest) as caught:
@@ -189,9 +183,7 @@ class HeadFails(GridCase):
             self.grid.wait(renaming)
 
     def test_unreachable(self) -> None:
-        """Without a head, a read times out as unavailable, and a change as unavailable or
-        unknown.
-        """
+        """Without a head, requests time out with Unavailable or, for changes, OutcomeUnknown."""
         hurried = self.new_client("client-2", timeout_seconds=4)
         self.run_(hurried.mkdir("/a"))
         self.grid.network.isolate("head-1")
@@ -220,9 +212,7 @@ class HeadFails(GridCase):
 
 class Damage(GridCase):
     def test_flipped_bits(self) -> None:
-        """Reads return correct data despite corrupt replicas, which are quarantined and
-        repaired.
-        """
+        """Reads are correct despite corrupt replicas, which are quarantined and repaired."""
         data = content(2 * CHUNK)
         self.put("/f", data)
         for server in self.holders("/f")[:2]:

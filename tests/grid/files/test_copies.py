@@ -34,9 +34,7 @@ class Copies(CopyCase):
         return self.run_(self.client.copy(source, target, **choices))  # type: ignore[arg-type]
 
     def test_no_byte_moves(self) -> None:
-        """A copy shares the chunks and attributes of its source, and survives the source's
-        removal.
-        """
+        """A copy shares its source's chunks and attributes, and outlives the source."""
         data = content(3 * CHUNK + 5)
         self.put("/f", data, content_type="a/b", metadata={"k": "v"})
         stored = self.all_stored()
@@ -70,9 +68,7 @@ class Copies(CopyCase):
         self.assertEqual((self.read("/f"), self.read("/g")), (b"1", b"1"))
 
     def test_folder(self) -> None:
-        """A recursive copy includes the whole folder, and its files share chunks with the
-        source.
-        """
+        """A recursive copy includes the whole folder and shares chunks with the source."""
         self.run_(self.client.mkdir("/a/b/empty", parents=True))
         names = [f"/a/{number}" for number in range(70)] + ["/a/b/f"]
         for name in names:
@@ -148,9 +144,7 @@ class Joined(CopyCase):
         self.assertEqual((stored, joined.chunk_count), (2, 2))
 
     def test_source_replaced(self) -> None:
-        """A join fails and creates no file if a source is replaced while data is being
-        rewritten.
-        """
+        """A join creates no file if a source is replaced while data is being rewritten."""
         pour = Concatenation._copy_data
 
         async def replace_then_pour(
@@ -206,9 +200,7 @@ class Redundancy(CopyCase):
     settings = {"trash_seconds": 0}
 
     def test_fewer_replicas_are_left(self) -> None:
-        """Surplus replicas of a shared chunk are dropped once the file that needed them is
-        removed.
-        """
+        """A shared chunk loses its extra replicas when the file that needed them is removed."""
         self.put("/a", content(CHUNK), replication=5)
         self.run_(self.client.copy("/a", "/b", replication=2))
         self.assertEqual(len(self.holders("/b")), 5)

@@ -56,9 +56,7 @@ class Sizes(GridCase):
         self.assertEqual(self.read("/s"), data)
 
     def test_stream_with_a_gap(self) -> None:
-        """After a failed write, a stream cannot be published, even if the caller ignores the
-        error.
-        """
+        """A stream cannot be published after a failed write, even if the error is ignored."""
 
         def append(payload: SpooledPayload, data: object) -> None:
             raise DiskFailed("cannot keep a chunk")

@@ -73,9 +73,7 @@ class InlineCase(GridCase):
 
 class Settles(InlineCase):
     def test_settles(self) -> None:
-        """An inline file is readable at once without a chunk server, and is soon fully
-        replicated.
-        """
+        """An inline file is readable at once, and is soon flushed to the chunk servers."""
         self.put("/a", b"short")
         self.assertEqual((self.waiting(), self.held()), ((1, 5), 0))
         self.assertEqual(self.read("/a"), b"short")
@@ -183,9 +181,7 @@ class Settles(InlineCase):
                          [b"%d" % number for number in range(20)])  # fmt: skip
 
     def test_damaged(self) -> None:
-        """A leader whose stored inline data is corrupt stops, and the next leader flushes the
-        data.
-        """
+        """A leader whose inline data is corrupt stops, and the next leader flushes the data."""
         self.put("/a", b"short")
         damaged = self.grid.leader()
         assert damaged is not None and isinstance(damaged.node, Head)
@@ -199,9 +195,7 @@ class Settles(InlineCase):
         self.assertEqual((self.waiting(), self.read("/a")), ((0, 0), b"short"))
 
     def test_idle(self) -> None:
-        """An idle leader rarely scans for inline data, but still flushes it, also after a
-        restart.
-        """
+        """An idle leader rarely scans for inline data but still flushes it, also on restart."""
         looks, look = list[float](), flusher.InlineFlusher._reload_backlog
 
         def note(one: flusher.InlineFlusher) -> None:
@@ -223,9 +217,7 @@ class Settles(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 6))
 
     def test_chunk_server_lost(self) -> None:
-        """Inline data stays readable while too few chunk servers are up, and is flushed
-        afterwards.
-        """
+        """Inline data stays readable while most chunk servers are down, and is flushed later."""
         self.put("/a", b"first")
         for machine in self.grid.chunk_servers[:3]:
             machine.kill()
@@ -267,9 +259,7 @@ class Around(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 4))
 
     def test_full(self) -> None:
-        """When the flush backlog is full, new files go directly to chunk servers without
-        waiting.
-        """
+        """When the flush backlog is full, new files go directly to the chunk servers."""
         self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         self.put("/b", b"123456")
@@ -339,9 +329,7 @@ class Around(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((2, 2), 3))
 
     def test_copied(self) -> None:
-        """When the backlog is full, a copy waits for its source's flush and then shares its
-        chunk.
-        """
+        """When the backlog is full, a copy waits for its source's flush and shares its chunk."""
         self.patch(flusher, "MAX_BACKLOG_BYTES", 10)
         self.put("/a", b"123456")
         for number in range(5):
@@ -369,9 +357,7 @@ class Around(InlineCase):
         self.assertEqual(self.run_(self.client.stat("/a")).metadata, said)
 
     def test_servers_full(self) -> None:
-        """Inline data is refused when the chunk servers are full, so it cannot pile up on the
-        heads.
-        """
+        """Inline data is refused when the chunk servers are full, so it cannot accumulate."""
         for machine in self.grid.chunk_servers:
             machine.disk.capacity_bytes = 1
         self.grid.advance(3)
@@ -387,9 +373,7 @@ class Around(InlineCase):
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))
 
     def test_standby_full(self) -> None:
-        """When a standby is low on space, new data goes to chunk servers so that it keeps
-        running.
-        """
+        """When a standby is low on space, new data goes directly to the chunk servers."""
         standby = next(one for one in self.grid.heads if one is not self.grid.leader())
         standby.disk.capacity_bytes = disk_space.RESERVE_BYTES
         self.grid.advance(3)
@@ -409,9 +393,7 @@ class Around(InlineCase):
         self.assertEqual(again, made)
 
     def test_said_again(self) -> None:
-        """Inline data sent with a duplicate request is ignored and cannot replace another
-        file's.
-        """
+        """Inline data in a duplicate request is ignored and cannot replace another file's."""
         self.put("/a", b"good")
         session = self.client.access.session
         opened, retry_budget = self.run_(session.opened()), session.retry_budget()
@@ -503,9 +485,7 @@ class Folders(InlineCase):
         return {path.name: path.read_bytes() for path in target.iterdir()}
 
     def test_there_and_back(self) -> None:
-        """Each file of a batch has its own outcome: a conflicting file fails and the rest
-        succeed.
-        """
+        """Each file of a batch has its own outcome, so one conflict does not fail the rest."""
         self.run_(self.client.mkdir("/d"))
         self.put("/d/f03", b"other")
         self.upload()
@@ -541,9 +521,7 @@ class Folders(InlineCase):
         self.assertEqual(self.run_(found.manifest.placed(0)).data, b"short")
 
     def test_wrong_bytes(self) -> None:
-        """Inline data that does not match the digest is discarded, and the read returns correct
-        data.
-        """
+        """Inline data that does not match the digest is discarded, and the read succeeds."""
         found = self.opened_as(b"wrong")
         self.assertIsNone(found.given)
         self.assertEqual(self.run_(found.pread(0, 9)), b"short")
@@ -559,9 +537,7 @@ class Appended(InlineCase):
     settings = {**InlineCase.settings, "trash_seconds": 3600}
 
     def test_trash(self) -> None:
-        """Versions replaced by appends are not trashed, since the new version contains their
-        data.
-        """
+        """Versions replaced by appends are not trashed, as the new version has their data."""
         self.put("/a", b"one")
         for _ in range(3):
             self.run_(self.client.append("/a", b"two"))
@@ -590,18 +566,14 @@ class Few(InlineCase):
         return sent
 
     def test_one_takes_nothing(self) -> None:
-        """If one server refuses a flush, the others take it, and repair adds the missing
-        replica.
-        """
+        """If one server refuses a flush, the others take it and repair adds the last replica."""
         self.refuse(1)
         self.put("/a", b"short")
         self.grid.advance(20)
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))
 
     def test_most_take_nothing(self) -> None:
-        """Failing flushes do not flood the one working server, even while a client waits for
-        them.
-        """
+        """Failing flushes do not flood the one working server, even while a client waits."""
         sent = self.refuse(2)
         self.put("/a", b"short")
         hurried = self.new_client("client-2", timeout_seconds=20)
@@ -617,8 +589,6 @@ class Alone(InlineCase):
     heads = 1
 
     def test_one_head(self) -> None:
-        """A grid with a single head stores nothing inline, because the data would be on one
-        disk.
-        """
+        """A single head stores nothing inline, because the data would be on only one disk."""
         self.put("/a", b"short")
         self.assertEqual((self.waiting(), self.held()), ((0, 0), 3))

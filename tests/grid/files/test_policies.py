@@ -45,9 +45,7 @@ class Policies(GridCase):
         self.assertEqual(self.read("/logs/f"), content(CHUNK))
 
     def test_appended_as_the_file_wants(self) -> None:
-        """Appended data gets the file's replication factor at once, even if its folder's is
-        lower.
-        """
+        """Appended data gets the file's replication factor, even if its folder's is lower."""
         self.run_(self.operator.set_policy("/logs", replication=1))
         for path, data in (("/logs/small", b"x"), ("/logs/large", content(CHUNK))):
             self.put(path, data, replication=3)
@@ -63,9 +61,7 @@ class Policies(GridCase):
         self.wait_for_replicas("/logs/f", 5)
 
     def test_survives_failover_and_is_listed(self) -> None:
-        """Policies survive a head restart; any client can list them, but only operators set
-        them.
-        """
+        """Policies survive a restart; any client can list them, but only operators set them."""
         with self.assertRaises(NotPermitted):
             self.run_(self.client.set_policy("/logs", replication=2))
         self.run_(self.operator.set_policy("/logs", replication=2, trash_seconds=60))
@@ -88,9 +84,7 @@ class Policies(GridCase):
         self.assertGreater(shared, 0)
 
     def test_quota(self) -> None:
-        """A write that exceeds a quota fails and names the folder; removing a file frees the
-        quota.
-        """
+        """A write over a quota fails and names the folder; removing a file frees the quota."""
         self.run_(self.operator.set_policy("/logs", quota_bytes=3 * CHUNK, quota_files=2))
         self.put("/logs/f", content(2 * CHUNK))
         with self.assertRaises(NoSpace) as refused:

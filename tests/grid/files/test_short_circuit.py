@@ -84,9 +84,7 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(self.desk.borrowed, 6)
 
     def test_moved(self) -> None:
-        """If a chunk moved within its server after its file was passed, the read uses the
-        network.
-        """
+        """A read falls back to the network if the chunk moved after its file was passed."""
         data = content(CHUNK)
         self.put("/f", data, replication=1)
         self.assertEqual(self.read("/f"), data)
@@ -119,9 +117,7 @@ class ShortCircuit(ShortCircuitCase):
         self.assertEqual(reported, [lender])
 
     def test_rot_in_a_file_that_is_open(self) -> None:
-        """Corruption in a cached file is blamed on its own server, not on the one chosen for the
-        read.
-        """
+        """Corruption in a cached file is blamed only on the server that passed the file."""
         data = content(CHUNK)
         for number in range(8):
             path = f"/f{number}"
@@ -134,9 +130,7 @@ class ShortCircuit(ShortCircuitCase):
             self.assertEqual(self.read(path), data)
 
     def test_bad_replicas(self) -> None:
-        """The reader detects a corrupt replica and reads another, and the replica is repaired
-        (R21).
-        """
+        """The reader skips a corrupt replica, which is then repaired (R21)."""
         data = content(CHUNK)
         self.put("/f", data)
         servers = [replica.server for replica in self.manifest("/f").chunks[0].replicas]
@@ -187,9 +181,7 @@ class WithGrants(ShortCircuitCase):
         self.grid.advance(3)
 
     def test_shared_files(self) -> None:
-        """A file that holds other chunks too is not passed to a client, which asks for it only
-        once.
-        """
+        """A file shared by several chunks is not passed to a client, which asks only once."""
         files = {"/large": content(2 * CHUNK), "/shared": content(190_000)}
         for path, data in files.items():
             self.put(path, data)

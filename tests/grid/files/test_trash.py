@@ -29,9 +29,7 @@ class TrashCase(GridCase):
 
 class Restoring(TrashCase):
     def test_file_and_folder(self) -> None:
-        """A removed file or tree can be restored with its contents, to its old path or a new
-        one.
-        """
+        """A removed file or tree can be restored intact, to its old path or a new one."""
         self.run_(self.client.mkdir("/d/e", parents=True))
         self.put("/d/e/f", content(2 * CHUNK))
         self.put("/g", b"1")
@@ -209,9 +207,7 @@ class Roomy(FilledCase):
     chunk_servers = 4
 
     def test_servers_away(self) -> None:
-        """Trash does not expire early because servers with free space are down or have not
-        reported.
-        """
+        """Trash does not expire early while servers with free space are down or unreported."""
         full, *others = self.grid.chunk_servers
         self.fill(full)
         self.grid.advance(3)

@@ -104,9 +104,7 @@ class FilesCase(GridCase):
 
 class Contents(FilesCase):
     def test_there_and_back(self) -> None:
-        """A file of any size or name that is stored with PUT is readable by GET and by the
-        library.
-        """
+        """A file of any size or name stored with PUT is readable by GET and by the library."""
         for size in (0, 1, CHUNK, 5 * CHUNK + 17):
             for name in ("a b+c%.txt", "Übung 😀", "<script>\"&'", "a\tb\\"):
                 data = content(size, seed=size + len(name))
@@ -129,9 +127,7 @@ class Contents(FilesCase):
         self.assertEqual(self.read("/a"), data)
 
     def test_part(self) -> None:
-        """A PUT with Content-Range, as sent by a resumed upload, is rejected and replaces
-        nothing.
-        """
+        """A PUT with Content-Range, as in a resumed upload, is rejected and replaces nothing."""
         self.put("/a", b"hello world")
         headers = [("content-range", "bytes 6-10/11")]
         self.assertEqual(self.ask("PUT", "/files/a", b"world", headers)[0], 501)
@@ -146,9 +142,7 @@ class Contents(FilesCase):
                 self.run_(self.client.stat("/a"))
 
     def test_ranges(self) -> None:
-        """Range requests return 206 and are clipped to the file; a range past its end returns
-        416.
-        """
+        """Ranges return 206 and are clipped to the file; a range past its end returns 416."""
         data = content(3 * CHUNK)
         self.put("/a", data)
         for said, start, end in (
@@ -164,9 +158,7 @@ class Contents(FilesCase):
         self.assertEqual((status, headers["Content-Range"]), (416, f"bytes */{len(data)}"))
 
     def test_type(self) -> None:
-        """The content type is the stored one or follows from the name; HTML is never served
-        inline.
-        """
+        """The content type is stored or guessed from the name; HTML is never served inline."""
         self.ask("PUT", "/files/a.html", b"<script>", [("content-type", "text/x-märchen")])
         self.put("/b.html", b"<script>")
         self.put('/c".png', b"")
@@ -233,9 +225,7 @@ class Changes(FilesCase):
         self.assertEqual((status, self.read("/a")), (412, b"theirs"))
 
     def test_folders(self) -> None:
-        """Folders can be created and removed, but not overwritten; non-empty ones need
-        recursive.
-        """
+        """Folders can be created and removed; removing a non-empty one requires recursive."""
         self.assertEqual(self.ask("PUT", "/files/a/b/")[0], 201)
         self.assertEqual(self.ask("PUT", "/files/a/b", b"x")[0], 409)
         self.assertEqual(self.ask("PUT", "/files/c/", b"x")[0], 400)
@@ -272,6 +262,7 @@ class Options(FilesCase):
                     self.assertEqual(self.read("/a"), stored)
 
     def test_rejected_headers(self):
+        """Malformed or unsupported headers are rejected and leave the file unchanged."""
         self.put("/a", b"old")
         for header, status in (
             (("content-md5", hashlib.md5(b"new").hexdigest()), 400),
@@ -288,6 +279,7 @@ class Options(FilesCase):
         self.assertEqual(self.read("/a"), b"old")
 
     def test_parameters(self):
+        """Unknown or invalid query parameters are rejected and change nothing."""
         self.run_(self.client.mkdir("/d"))
         self.put("/d/a", b"old")
         for method, target, status in (
@@ -307,6 +299,7 @@ class Options(FilesCase):
         self.assertEqual(self.ask("DELETE", "/files/d?recursive=true")[0], 204)
 
     def test_conditions_on_folders(self):
+        """Conditional headers are honoured or rejected on folders and archives too."""
         date = "Fri, 01 Jan 2100 00:00:00 GMT"
         for method, target, header, status in (
             ("PUT", "p/d/", ("if-match", "*"), 412),
@@ -341,6 +334,7 @@ class Options(FilesCase):
             self.assertTrue(headers["Content-Disposition"].startswith("attachment;"))
 
     def test_name_in_header(self):
+        """A file name cannot inject parameters or line breaks into Content-Disposition."""
         name = 'a";filename=%2F\\\r\n.exe'
         self.put(f"/{name}", b"")
         found = self.ask("HEAD", f"/files/{quote(name)}")[1]["Content-Disposition"]
@@ -380,6 +374,7 @@ class Folders(FilesCase):
         self.assertEqual(found, self.contents)
 
     def test_zip(self) -> None:
+        """A folder can be downloaded as a zip archive, and unknown formats are rejected."""
         body = self.ask("GET", "/files/top?archive=zip")[2]
         with zipfile.ZipFile(io.BytesIO(body)) as archive:
             self.assertIsNone(archive.testzip())
@@ -514,9 +509,7 @@ class Served(GridCase):
         self.assertTrue(self.ask("GET /files/files/a%20b").endswith(b"hello"))
 
     def test_told(self) -> None:
-        """Responses carry a request id, also in the S3 header, and the log omits secrets in
-        URLs.
-        """
+        """Responses carry a request id, also for S3, and the log omits secrets in URLs."""
         _, access_key, secret_key = self.key
         now = self.operator.access.runtime.wall_seconds()
         link = signed(
@@ -560,9 +553,7 @@ class Served(GridCase):
         self.assertEqual(found, [True, True, False, False])
 
     def test_health(self) -> None:
-        """Health checks need no access key, and a gateway is ready only while the grid has a
-        leader.
-        """
+        """Health checks need no key, and a gateway is ready only while the grid has a leader."""
         for path in ("live", "ready"):
             self.assertIn(b" 200 ", self.ask(f"GET /health/{path}", key=("", "")))
         self.grid.head.kill()

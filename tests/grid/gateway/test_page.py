@@ -96,9 +96,7 @@ class PageCase(GridCase):
 
 class Sessions(PageCase):
     def test_cookie(self) -> None:
-        """The session cookie is protected from scripts and other sites, and omits the secret
-        key.
-        """
+        """The session cookie is hidden from scripts and other sites, and omits the secret key."""
         _, access_key, secret_key = self.key
         asked = {"access_key": access_key, "secret_key": secret_key}
         cookie = dict(self.ask("POST", "/page/session", asked).headers)["Set-Cookie"]
@@ -149,9 +147,7 @@ class Sessions(PageCase):
         self.assertEqual(self.ask("GET", "/page/list", headers=cookie).status, 401)
 
     def test_certificate(self) -> None:
-        """A client certificate works without a session until revoked; a node certificate does
-        not.
-        """
+        """A client certificate needs no session until revoked; a node certificate is refused."""
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         answer = self.ask("GET", "/page/session", holder=eve)
         assert isinstance(answer.body, bytes)
@@ -355,9 +351,7 @@ class Short(PageCase):
     settings = {"inline_bytes": 1000}
 
     def test_no_server_takes_it(self) -> None:
-        """The details of an inline file are returned without waiting for chunk servers that are
-        down.
-        """
+        """The details of an inline file do not wait for chunk servers that are down."""
         self.run_(self.client.access.session.renewed_level())
         self.put("/a.txt", b"short")
         cookie = self.log_in()
@@ -398,9 +392,7 @@ class Uploads(PageCase):
         )
 
     def test_forgotten(self) -> None:
-        """An abandoned upload is deleted after it expires, when its top-level folder is next
-        listed.
-        """
+        """An expired upload is deleted when its top-level folder is next listed."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
         self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         cookie = self.log_in()
@@ -448,9 +440,7 @@ class Uploads(PageCase):
             self.assertTrue(self.run_(self.client.stat(folder)).is_folder)
 
     def test_lengths(self) -> None:
-        """The piece size is one chunk or a multiple of it, and keeps the pieces few enough to
-        join.
-        """
+        """Pieces fit in one chunk or span whole chunks, and are few enough to be joined."""
         mib = 1024 * 1024
         for size, chunk_bytes, wanted in (
             (100 * mib, 64 * mib, 32 * mib),

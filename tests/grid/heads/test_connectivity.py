@@ -35,9 +35,7 @@ class Hearing(HeadsCase):
         self.assertEqual((self.leader(), self.epoch()), (good, epoch))
 
     def test_restarted(self) -> None:
-        """A restarted head counts as down until the chunk servers join it, since it could not
-        lead.
-        """
+        """A restarted head counts as down until the chunk servers have joined it."""
         machine = self.standbys()[0]
         self.until(lambda: self.status().condition == "green")
         machine.kill()
@@ -85,9 +83,7 @@ class Hearing(HeadsCase):
         self.assertGreater(moves[-1], MAX_HOLD_SECONDS)
 
     def test_earlier_release(self) -> None:
-        """Leadership is not handed to heads of an earlier release, which cannot report
-        connectivity.
-        """
+        """Heads too old to report their connectivity are never handed the leadership."""
         old = self.leader()
         for machine in self.standbys():
             node = self.node(machine)

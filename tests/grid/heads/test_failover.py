@@ -108,9 +108,7 @@ class Failover(SynchronousTestCase):
         self.assertLess(self.longest_pause_seconds, 0.5)
 
     def test_one_after_the_other(self) -> None:
-        """The grid survives repeated failovers in which each leader is killed and then
-        restarted.
-        """
+        """The grid survives repeated failovers in which each leader is killed and restarted."""
         for _ in range(4):
             self.campaign.pass_time(0.3)
             leader = self.campaign.grid.leader()
@@ -175,8 +173,7 @@ class FreshReads(HeadsCase):
         self.run_(reader.close())
 
     def test_paused(self) -> None:
-        """A paused leader that resumes after an election does not answer queued reads as the
-        leader.
+        """A leader that resumes after being replaced does not answer its queued reads.
 
         This holds whether it handles its timers or its pending input first.
         """
@@ -213,9 +210,7 @@ class FreshReads(HeadsCase):
 
 class Resumed(HeadsCase):
     def test_status(self) -> None:
-        """The status names the new leader even while the resumed old leader does not know it
-        yet.
-        """
+        """The status names the new leader even before the resumed old leader learns of it."""
         leader = self.grid.leader()
         assert leader is not None
         leader.pause()

@@ -65,9 +65,7 @@ class MajorityLost(HeadsCase):
         self.run_(hurried.close())
 
     def test_change_in_flight(self) -> None:
-        """A change that is only in the leader's log raises OutcomeUnknown, not a definite
-        failure.
-        """
+        """A change that is only in the leader's log raises OutcomeUnknown."""
         hurried = self.new_client("client-2", timeout_seconds=3)
         self.run_(hurried.mkdir("/a"))
         for machine in self.standbys():
@@ -104,9 +102,7 @@ class Wiped(HeadsCase):
         self.grid.wait(machine.start())
 
     def test_one(self) -> None:
-        """A wiped head is a new incarnation that cannot vote or stand until it has caught up
-        (R2).
-        """
+        """A wiped head is a new incarnation that cannot vote or stand until caught up (R2)."""
         self.put("/f", content(1000))
         machine = self.standbys()[0]
         before = self.node(machine)._election.me
@@ -189,9 +185,7 @@ class Damaged(HeadsCase):
         self.assertIsNone(damaged.node)
 
     def test_found_in_repair(self) -> None:
-        """A leader that finds its database corrupt during repair stops, and its successor
-        repairs.
-        """
+        """A leader that finds its database corrupt during repair stops; its successor repairs."""
         self.put("/f", content(1000))
         damaged, holder = self.leader(), self.grid.machine(self.holders("/f")[0])
         malformed = sqlite3.DatabaseError("database disk image is malformed")
@@ -240,9 +234,7 @@ class OldOrders(HeadsCase):
         self.assertIn(chunk.id.hex(), self.stored_chunks(self.grid.machine(holder)))
 
     def test_stopped_while_collecting(self) -> None:
-        """A leader paused just before garbage collection deletes nothing when it resumes
-        deposed.
-        """
+        """A leader deposed while paused does not delete garbage chunks when it resumes."""
         self.put("/f", content(1000))
         self.run_(self.client.remove("/f"))
         old = self.leader()

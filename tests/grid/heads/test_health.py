@@ -79,9 +79,7 @@ class Useless(HealthCase):
         self.assertEqual((self.leader(), self.all_verdicts()), (old, []))
 
     def test_leader_is_asked_most(self) -> None:
-        """Health nodes probe the leader more often than the standbys, whose replies are less
-        urgent.
-        """
+        """Health nodes probe the leader more often than the standbys."""
         asked: Counter[str] = Counter()
         for machine in self.grid.heads:
             assert isinstance(machine.node, Head)
@@ -363,9 +361,7 @@ class WithoutHealth(GridCase):
     heads = 3
 
     def test_none(self) -> None:
-        """A grid without health nodes reports the heads' events and does not mark them
-        incomplete.
-        """
+        """A grid without health nodes reports the heads' events and marks them as complete."""
         told = self.run_(self.client.events())
         self.assertEqual({one["kind"] for one in told["events"]}, {"election", "joined"})
         self.assertFalse(told["incomplete"])

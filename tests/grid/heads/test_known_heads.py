@@ -41,6 +41,7 @@ class GrownGrid(RestoreCase):
             self.run_(client.close())
 
     def test_reading_client_remembers(self):
+        """A client that only reads remembers the added heads and survives losing the first."""
         self.grow()
         known = KnownHeads()
         self.stat_root(known)
@@ -57,6 +58,7 @@ class GrownGrid(RestoreCase):
         self.run_(idle.close())
 
     def test_nodes_restart_without_the_first_head(self):
+        """Restarted nodes find the added heads while the first head is down."""
         self.grow()
         self.put("/f", content(CHUNK))
         for machine in self.grid.machines:
@@ -67,6 +69,7 @@ class GrownGrid(RestoreCase):
         self.until(lambda: self.status().health[0].role == "coordinator")
 
     def test_removed_head_is_forgotten(self):
+        """Every node drops a removed head from its list of known heads."""
         self.grow()
         self.run_(self.operator.remove_head("head-3"))
         self.until_voters(2)
@@ -75,6 +78,7 @@ class GrownGrid(RestoreCase):
             self.assertEqual(machine.known_heads.addresses, ["head-2:7000"], machine.name)
 
     def test_wiped_first_head_rejoins(self):
+        """A wiped first head rejoins through the heads that it remembers."""
         self.grow()
         self.put("/f", b"x")
         self.grid.head.kill()
@@ -94,6 +98,7 @@ class GrownGrid(RestoreCase):
         self.assertRaises(InvalidRequest, self.grid.head.start)
 
     def test_wiped_only_head_is_not_advised_to_create(self):
+        """The startup error of a wiped single head does not suggest --create."""
         self.grid.head.kill()
         self.grid.head.disk.wipe()
         error = self.assertRaises(InvalidRequest, self.grid.head.start)
@@ -111,6 +116,7 @@ class GrownGrid(RestoreCase):
         self.grid.advance(8)
 
     def test_restored_grid_regains_its_heads(self):
+        """A restored grid is yellow until its other heads rejoin, and can then fail over."""
         self.restore_first_head()
         self.assertEqual(self.condition(), "yellow")
         self.assertEqual(self.grid.head.known_heads.addresses, [])  # a trial restore dials no head
@@ -122,6 +128,7 @@ class GrownGrid(RestoreCase):
         self.until_another_leads(self.grid.head)
 
     def test_restored_grid_can_give_up_its_heads(self):
+        """A restored grid turns green once its missing heads are removed."""
         self.restore_first_head()
         operator = self.new_client("bob", role=Role.OPERATOR)
         for name in ("head-2", "head-3"):

@@ -149,9 +149,7 @@ class Members(HeadsCase):
         self.until_voters(1, 2, 3)
 
     def test_leader_is_new_to_a_chunk_server(self) -> None:
-        """A chunk server that is cut off from the leader learns of a new head from the other
-        heads.
-        """
+        """A chunk server cut off from the leader learns of a new head from the other heads."""
         machine, old = self.new_head(), self.leader()
         self.grid.network.cut("chunk-1", old.name)
         self.add(machine)
@@ -218,9 +216,7 @@ class Members(HeadsCase):
         self.check_work()
 
     def test_leader_dies_alone_with_the_change(self) -> None:
-        """A configuration that only the dead leader had is rolled back, and its successor redoes
-        it.
-        """
+        """A configuration that only a dead leader had is rolled back and then redone."""
         self.change_and_lose_leader(reaches=0)
 
     def test_leader_dies_when_some_have_the_change(self) -> None:
@@ -238,9 +234,7 @@ class Members(HeadsCase):
         self.check_work()
 
     def test_refused(self) -> None:
-        """Only operators can remove heads; unknown heads, bad addresses and the last head are
-        refused.
-        """
+        """Invalid membership changes, and those of non-operators, are refused."""
         with self.assertRaises(InvalidRequest):
             self.run_(self.operator.remove_head("head-9"))
         with self.assertRaises(InvalidRequest):

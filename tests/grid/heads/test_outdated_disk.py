@@ -112,6 +112,8 @@ class Outdated(HeadsCase):
         self.change(3)
         image = machine.disk.image()
         self.go_back(machine, image)
+        # It accepts entries only after the leader has reconnected and renewed its lease.
+        self.until(lambda: self.node(machine)._election.leader is not None)
         self.change(3)
         self.assertEqual(len(self.names(machine)), 6)
         for one in self.grid.heads:

@@ -65,16 +65,24 @@ class CatchingUp(CatchingUpCase):
         self.put("/after", b"y")
 
     def test_while_much_is_written(self) -> None:
-        """The leader retains the log entries that follow a snapshot while it is being
-        transferred.
-        """
+        """The leader retains the log entries that follow a snapshot during its transfer."""
         self.patch(state_transfer, "PIECE_BYTES", 60)
         name = self.fall_behind()
         self.grid.wait(self.grid.machine(name).start())
-        self.grid.advance(0.5)
+        log = self.log_of(name)
+        installed = Mock(wraps=log.replace_state)
+        self.patch(log, "replace_state", installed)
+        written = Mock(wraps=state_transfer.StateReceiver._write)
+        self.patch(state_transfer.StateReceiver, "_write", lambda *arguments: written(*arguments))
+        deadline_at = self.grid.clock.seconds() + 10
+        while not written.called:  # the leader must reconnect and renew its lease first
+            self.assertLess(self.grid.clock.seconds(), deadline_at)
+            self.grid.advance(0.01)
         for number in range(300):
             self.put(f"/g{number}", b"x")
-        self.assertGreater(self.log_of(name).applied_index, 300)
+        self.grid.advance(1)  # a standby applies committed entries after a delay
+        self.assertGreater(log.applied_index, 420)
+        self.assertEqual(installed.call_count, 1)
 
     def test_takes_long(self) -> None:
         """The timeout for installing a snapshot grows with its size."""
@@ -205,9 +213,7 @@ class WithContents(CatchingUpCase):
         self.run_(self.client.mkdir(f"/f{number}"))
 
     def test_while_they_come(self) -> None:
-        """Small files are not stored inline during a snapshot transfer, as they would fill the
-        log.
-        """
+        """Nothing is stored inline during a snapshot transfer, as it would fill the log."""
         name = self.fall_behind()
         self.patch(state_transfer, "PIECE_BYTES", 200)
         for other in self.grid.heads:
@@ -221,9 +227,7 @@ class WithContents(CatchingUpCase):
         self.assertGreater(self.log_of(name).applied_index, 240)
 
     def test_log_kept(self) -> None:
-        """Unflushed inline data stays in the log, and moves to the database if the log gets too
-        long.
-        """
+        """Unflushed inline data stays in the log, and moves to the database if the log grows."""
         for machine in self.grid.chunk_servers:
             machine.kill()
         leader = self.grid.leader()
@@ -269,9 +273,7 @@ class WithContents(CatchingUpCase):
         self.assertGreater(min(log._journal.first_index for log in logs), log_index)
 
     def test_no_room(self) -> None:
-        """If inline data does not fit in the database, the log retains it and the heads keep
-        running.
-        """
+        """If inline data does not fit in the database, the log retains it and no head stops."""
         full = sqlite3.OperationalError("database or disk is full")
         self.patch(InlineStore, "write", Mock(side_effect=full))
         logs, log_index = self.fill_disks()

@@ -96,9 +96,7 @@ class Upgrading(HeadsCase):
         self.assertEqual(self.client_level(), LATEST)
 
     def test_too_early(self) -> None:
-        """A change that an old head does not support fails, naming that head, until it is
-        upgraded.
-        """
+        """A change that an old head does not support fails, naming that head, until upgraded."""
         self.patch(levels, "FIELDS", {"Command.make_folder": LATEST})
         levels._has_gated_fields.cache_clear()
         self.addCleanup(levels._has_gated_fields.cache_clear)
@@ -189,9 +187,7 @@ class Upgrading(HeadsCase):
         self.assertEqual((found["d/f"], found["link"], told), (("file", 0o600), ("link", None), []))
 
     def test_old_one_comes_later(self) -> None:
-        """An old head added after the upgrade gets no vote, log or snapshot until it is
-        upgraded.
-        """
+        """An old head added after the upgrade gets no vote, log or snapshot until upgraded."""
         for machine in self.grid.heads:
             self.upgrade(machine)
         self.assertEqual(self.level(self.leader()), LATEST)

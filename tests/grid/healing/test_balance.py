@@ -102,9 +102,7 @@ class Uneven(SurplusCase):
         return sorted(len(self.stored_chunks(one)) for one in self.grid.chunk_servers)
 
     def test_by_itself(self) -> None:
-        """After a delay, a new server is filled until it is within the band, and then moves
-        stop.
-        """
+        """After a delay, a new server is filled until it is within the band; then moves stop."""
         new = self.join()
         self.grid.advance(20)
         self.assertEqual(len(self.stored_chunks(new)), 0)
@@ -162,9 +160,7 @@ class Uneven(SurplusCase):
         self.assertEqual([one.kind for one in self.status().work], [])
 
     def test_back_a_moment_ago(self) -> None:
-        """Rebalancing can move chunks from servers that repair has not scanned since they
-        joined.
-        """
+        """Rebalancing can move chunks from servers that repair has not yet scanned."""
         self.join()
         self.grid.advance(2)
         head = self.grid.head.node

@@ -102,8 +102,7 @@ class Several(DiskCase):
         self.all_readable()
 
     def test_removed_meanwhile(self) -> None:
-        """Chunks removed while a disk was missing are deleted when it returns, however many they
-        are.
+        """Any number of chunks removed while a disk was missing are deleted when it returns.
 
         No operator confirmation is needed, because the heads still have their tombstones.
         """
@@ -120,9 +119,7 @@ class Several(DiskCase):
         self.assertEqual(self.chunks_on(self.victim, disk), 0)
 
     def test_lost_as_it_returns(self) -> None:
-        """The replicas of a disk that disappears again while it is being scanned are not
-        counted.
-        """
+        """The replicas on a disk that disappears again during its scan are not counted."""
         self.unmount("/disk-2")
         self.grid.advance(4)
         assert isinstance(self.victim.node, ChunkServer)
@@ -141,9 +138,7 @@ class Several(DiskCase):
         self.assertEqual({chunk_id.hex() for chunk_id in counted}, {*here})
 
     def test_returns_slowly(self) -> None:
-        """A returning disk that takes long to report its chunks is not mistaken for a stalled
-        disk.
-        """
+        """A returning disk that is slow to report its chunks is not treated as stalled."""
         self.unmount("/disk-2")
         self.grid.advance(4)
         assert isinstance(self.victim.node, ChunkServer)
@@ -238,9 +233,7 @@ class Few(DiskCase):
         return {one: self.chunks_on(self.victim, one) for one in ("/data", "/disk-2", "/disk-3")}
 
     def test_lies_there_once(self) -> None:
-        """When a lost disk returns, duplicate replicas are dropped, and removal leaves none
-        behind.
-        """
+        """When a lost disk returns, duplicates are dropped, and removal leaves no replica."""
         before = self.on_disks()
         self.unmount("/disk-2")
         self.grid.advance(4)
@@ -325,9 +318,7 @@ class LastGoodReplica(DiskCase):
         self.is_not_lost()
 
     def test_down_since(self) -> None:
-        """The chunk stays unavailable, not lost, if the server dies after reporting the lost
-        disk.
-        """
+        """The chunk is unavailable, not lost, if the server dies after reporting the lost disk."""
         self.unmount(self.folder)
         self.grid.advance(4)
         self.victim.kill()
@@ -355,9 +346,7 @@ class Single(DiskCase):
         self.all_readable()
 
     def test_read_only(self) -> None:
-        """A server with a read-only file system reports it, takes no new chunks and serves
-        reads.
-        """
+        """A server with a read-only file system reports it and keeps serving reads."""
         self.victim.disk.fail_next("create", errno.EROFS, times=1000)
         for number in range(6):
             self.put(f"/more{number}", content(CHUNK, 100 + number))
@@ -430,9 +419,7 @@ class Single(DiskCase):
         self.is_well_again()
 
     def test_starts_full(self) -> None:
-        """A server that starts on a completely full disk serves reads and can still delete
-        chunks.
-        """
+        """A server that starts on a full disk serves reads and can still delete chunks."""
         disk = self.victim.disk
         capacity_bytes, disk.capacity_bytes = disk.capacity_bytes, disk._used_bytes()
         self.check_start("the disk is full")

@@ -61,9 +61,7 @@ class Draining(DrainCase):
     settings = {"collection_grace_seconds": 5}
 
     def test_long_count(self) -> None:
-        """A dry run succeeds even if counting the chunks takes longer than one request's
-        timeout.
-        """
+        """A dry run succeeds even if counting chunks takes longer than a request timeout."""
         self.fill(16)
         head = self.grid.machine("head-1").node
         assert isinstance(head, Head) and head._leadership is not None
@@ -210,9 +208,7 @@ class Draining(DrainCase):
         self.assertEqual(self.state("chunk-1"), "live")
 
     def test_last_replica(self) -> None:
-        """A chunk whose only replica is on a draining server is readable and not counted as
-        missing.
-        """
+        """A chunk whose only replica is on a draining server is readable and not missing."""
         self.put("/f", content(CHUNK))
         leaving, *others = self.holders("/f")
         self.drain(*(one.name for one in self.grid.chunk_servers if one.name not in others))
@@ -225,9 +221,7 @@ class Draining(DrainCase):
         self.assertEqual(self.read("/f"), content(CHUNK))
 
     def test_another_may_be_gone(self) -> None:
-        """No server counts as drained while another is suspect, since moved replicas may be
-        lost.
-        """
+        """No server is drained while another is suspect, since moved replicas may be lost."""
         self.fill()
         self.drain("chunk-1")
         self.grid.advance(4)
@@ -288,9 +282,7 @@ class Absent(DrainCase):
         self.until("chunk-2", "drained")
 
     def test_never_comes_back(self) -> None:
-        """A dead server counts as drained once its chunks are re-replicated, and may still
-        rejoin.
-        """
+        """A dead server counts as drained once it is re-replicated, and may still rejoin."""
         self.fill()
         (removed,) = self.manifest("/f0").chunks
         self.grid.machine("chunk-1").kill()

@@ -119,9 +119,7 @@ class Explain(GridCase):
         self.assertIn("repair will create 1 of the 3 replicas", why)
 
     def test_survival_is_true(self) -> None:
-        """A chunk said to survive the loss of two servers is readable without two, but not
-        three.
-        """
+        """A chunk said to survive losing two servers is readable without two, but not three."""
         self.put("/f", content(CHUNK))
         holders = self.holders("/f")
         self.assertEqual(self.explain("/f")["chunks"][0]["survives"]["servers"], 2)

@@ -14,9 +14,7 @@ class Collecting(GridCase):
     settings = {"trash_seconds": 0, "collection_grace_seconds": 5}
 
     def test_dead_server(self) -> None:
-        """Chunks that a dead server may still hold do not block the collection of other
-        replicas.
-        """
+        """Replicas on a dead server do not block the collection of other replicas."""
         self.patch(garbage_collector, "CHUNKS_PER_TICK", 2)
         self.put("/f", content(8 * CHUNK))
         self.grid.chunk_servers[0].kill()
@@ -96,9 +94,7 @@ class Appended(GridCase):
     settings = {"trash_seconds": 0, "collection_grace_seconds": 1}
 
     def test_chunks_alone_tell_the_file(self) -> None:
-        """An appended file can be salvaged from its chunks alone after old versions are
-        collected.
-        """
+        """An appended file can be salvaged from its chunks after old versions are collected."""
         data = content(2 * CHUNK + 100)
         self.run_(self.client.write_bytes("/log", data))
         for number in range(4):

@@ -77,9 +77,7 @@ class Gray(GridCase):
         )
 
     def test_not_read_from(self) -> None:
-        """A server that clients cannot reach becomes suspect and gets no chunks until it
-        recovers.
-        """
+        """A server that clients cannot reach is suspect and gets no chunks until it recovers."""
         self.put("/f", content(8 * CHUNK))
         self.cut_clients()
         self.read_until_suspect("/f")

@@ -54,9 +54,7 @@ class SpreadCase(GridCase):
 
 class Spreading(SpreadCase):
     def test_rack_returns(self) -> None:
-        """Status and fsck report single-rack chunks until they are spread, which leaves no
-        surplus.
-        """
+        """Status and fsck report single-rack chunks until they are spread without surplus."""
         self.write_without()
         self.assertEqual(self.status().chunks.in_one_rack, 0)  # no other rack is available
         self.come_back()
@@ -86,9 +84,7 @@ class Spreading(SpreadCase):
             self.assertEqual(len(self.racks_of(f"/f{number}")), 2)
 
     def test_policy(self) -> None:
-        """Replicas in a folder with the spread "host" stay in one rack until that policy is
-        unset.
-        """
+        """Replicas in a folder with the spread "host" stay in one rack until that is unset."""
         operator = self.new_client("operator", role=Role.OPERATOR)
         self.run_(self.client.mkdir("/videos"))
         self.run_(operator.set_policy("/videos", spread=SPREAD_HOST))
@@ -124,9 +120,7 @@ class FullRack(SpreadCase):
     sections = {"balance": BalanceSettings(band_percent=100)}
 
     def test_no_room(self) -> None:
-        """If the other rack is full, nothing moves, and the status says what the work is waiting
-        for.
-        """
+        """If the other rack is full, nothing moves, and the status gives the reason."""
         self.write_without()
         for name in self.away:
             self.grid.machine(name).disk.capacity_bytes = CHUNK

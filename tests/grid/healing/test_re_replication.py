@@ -69,6 +69,7 @@ class DuringFullScan(HealingCase):
         self.assertEqual({sum(chunk in held for held in live) for chunk in lost}, {3})
 
     def test_dies_after_election(self) -> None:
+        """A server that dies during a new leader's full scan is repaired before the scan ends."""
         self.grid.leader().kill()
         self.grid.advance(5)
         self.kill("chunk-1")
@@ -189,9 +190,7 @@ class MassVanishing(HealingCase):
         self.assertTrue(self.on_both and self.on_one)
 
     def test_two_of_five(self) -> None:
-        """If two servers die, chunks that were on both get a copy at once; the rest wait for a
-        delay.
-        """
+        """If two servers die, chunks that were on both are copied at once, and the rest later."""
         self.kill("chunk-1", "chunk-2")
         self.grid.advance(9)
         for number in self.on_both:
@@ -233,9 +232,7 @@ class MassVanishing(HealingCase):
             self.assertEqual(sorted(self.good(number)), ["chunk-3", "chunk-4", "chunk-5"])
 
     def test_fewer_than_replicas(self) -> None:
-        """With two servers left, writes succeed with a warning and are repaired when a third
-        returns.
-        """
+        """With two servers, writes succeed with a warning and are repaired once a third is up."""
         self.kill("chunk-1", "chunk-2", "chunk-3")
         self.grid.advance(30)
         self.put("/late", content(CHUNK, 99))
@@ -260,6 +257,7 @@ class UnderLoad(HealingCase):
             self.put(f"/old{number}", data)
 
     def test_any_two_of_five(self) -> None:
+        """Transfers survive the simultaneous loss of any two of the five servers."""
         for first, second in combinations(range(1, 6), 2):
             self.lose(f"chunk-{first}", f"chunk-{second}")
             for name in (f"chunk-{first}", f"chunk-{second}"):
@@ -394,9 +392,7 @@ class DamagedAndShort(HealingCase):
     chunk_servers = 3
 
     def test_replaced_where_it_was(self) -> None:
-        """A chunk whose corrupt replica is replaced in place counts as under-replicated, not
-        corrupt.
-        """
+        """A chunk whose corrupt replica is replaced in place no longer counts as corrupt."""
         self.put("/f0", content(CHUNK, 0))
         dead, bad, _ = self.good(0)
         self.kill(dead)

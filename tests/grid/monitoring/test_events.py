@@ -24,9 +24,7 @@ class StoryCase(GridCase):
 
 class Told(StoryCase):
     def test_server_dies_and_returns(self) -> None:
-        """A server's join, death, repair and return are each logged once, in order, with the
-        cause.
-        """
+        """A server's join, death, repair and return are logged once, in order, with the cause."""
         self.put("/f", content(4 * CHUNK), replication=4)
         self.grid.advance(3)
         joined = self.story("joined")

@@ -140,9 +140,7 @@ class WithoutLeader(ScrapeCase):
     chunk_servers = 1
 
     def test_no_leader(self) -> None:
-        """Known scrapers get a prompt response without a leader or any head; anonymous ones do
-        not.
-        """
+        """Known scrapers get a prompt response without a leader; anonymous ones are refused."""
         self.scrape()
         eve = Identity("simulated", Role.CLIENT, "eve", valid_from=5)
         by_certificate = Request(method="GET", target=b"/metrics", identity=eve)

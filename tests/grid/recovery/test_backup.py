@@ -111,9 +111,7 @@ class BackingUp(HeadsCase):
         self.assertEqual(self.check(self.folder / "backup"), {"f"})
 
     def test_of_a_damaged_state(self) -> None:
-        """A leader that finds its database corrupt during a backup stops; its successor makes
-        it.
-        """
+        """If a backup finds the leader's database corrupt, the next leader makes the backup."""
         self.put("/f", b"x")
         damaged = self.leader()
         look, malformed = corruption.check_integrity, sqlite3.DatabaseError("row 1 is missing")
@@ -141,9 +139,7 @@ class BackingUp(HeadsCase):
         self.assertEqual(self.copies(), [])
 
     def test_no_space_for_the_log(self) -> None:
-        """A backup is refused if it would use space that the log needs; the old file stays
-        (R22).
-        """
+        """A backup that would use the log's space is refused, and the old file is kept (R22)."""
         (self.folder / "backup").write_bytes(b"old")
         self.leader().disk.capacity_bytes = 100 * 1024 * 1024
         with self.assertRaises(NoSpace):

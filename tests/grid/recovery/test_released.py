@@ -69,9 +69,11 @@ class Released(SynchronousTestCase):
             return int(version)
 
     def test_first_release(self) -> None:
+        """Data folders of release 0.1.0 open, accept changes and are migrated."""
         self.check_upgrade(self.unpacked("0.1.0"), STATE_OF_FIRST_LEVEL)
 
     def test_second_release(self) -> None:
+        """Data folders of release 0.2.0 open with their inline files, grants and share links."""
         folder = self.unpacked("0.2.0")
         self.check_upgrade(folder, STATE_OF_FIRST_LEVEL + Level.INLINE - Level.FIRST)
         self.start(folder)
@@ -109,9 +111,11 @@ class Released(SynchronousTestCase):
         self.assertEqual({self.version(state) for state in states}, {STATE.newest})
 
     def test_backup_of_first_release(self) -> None:
+        """A backup made by release 0.1.0 opens and lists its files."""
         self.check_backup(self.unpacked("0.1.0") / "backup")
 
     def test_backup_of_second_release(self) -> None:
+        """A backup made by release 0.2.0 opens and lists its files."""
         self.check_backup(self.unpacked("0.2.0") / "backup")
 
     def check_backup(self, path: Path) -> None:

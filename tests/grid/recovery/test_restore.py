@@ -279,9 +279,7 @@ class WithShortFiles(RestoreCase):
         return self.node(self.leader())._namespace.registers().inline_contents
 
     def test_waiting(self) -> None:
-        """Unflushed inline files and their copies are in the backup, and are flushed after a
-        restore.
-        """
+        """Unflushed inline files and their copies are restored from a backup and then flushed."""
         self.grid.advance(3)
         self.run_(self.client.access.session.renewed_level())
         self.put("/a", b"short")

@@ -58,9 +58,7 @@ class Keeping(HeadsCase):
         return found
 
     def test_when(self) -> None:
-        """One backup is stored per interval, replicated like a file but hidden from the
-        namespace.
-        """
+        """One backup is stored per interval, replicated like a file but not in the namespace."""
         self.put("/f", content(CHUNK))
         before = self.all_stored()
         self.grid.advance(INTERVAL / 2)
@@ -127,9 +125,7 @@ class Keeping(HeadsCase):
         self.assertEqual(self.events(), [Event.KIND_BACKUP_FAILED, Event.KIND_BACKUP_KEPT])
 
     def test_a_server_dies_meanwhile(self) -> None:
-        """A backup that loses a replica is repaired like a file, and fsck uses its reserved
-        name.
-        """
+        """A backup that loses a replica is repaired, and fsck uses its reserved name."""
         self.until_kept(1)
         (chunk,) = self.all_stored()
         holder = next(one for one in self.grid.chunk_servers if chunk in self.stored_chunks(one))
@@ -144,9 +140,7 @@ class Keeping(HeadsCase):
         self.find()  # the repaired replicas still identify the backup
 
     def test_all_heads_lost(self) -> None:
-        """After all heads lose their disks, the namespace can be restored from the chunk
-        servers.
-        """
+        """After all heads lose their disks, the namespace can be restored from chunk servers."""
         self.put("/d", content(3 * CHUNK))
         self.run_(self.client.rename("/d", "/renamed"))  # a rename is not recorded in any chunk
         self.until_kept(1)
@@ -183,9 +177,7 @@ class InVain(HeadsCase):
     settings = {"collection_grace_seconds": 3600}
 
     def test_room(self) -> None:
-        """The chunks of a failed backup are freed at once, and those of a successful one are
-        kept.
-        """
+        """The chunks of a failed backup are freed at once; those of a successful one are kept."""
         change, failed = InternalSession.change, list[set[str]]()
 
         async def fail(deposit: InternalSession, command: journal.Command) -> journal.Outcome:

@@ -189,9 +189,7 @@ class Joining(HeadsCase):
         return chain[0]
 
     def test_renews(self) -> None:
-        """Nodes of every role can renew their certificates once the heads are authorized to
-        sign.
-        """
+        """Heads, health nodes and chunk servers can renew certificates once heads may sign."""
         chunk_server = self.grid.machine("chunk-1").node
         assert isinstance(chunk_server, ChunkServer)
         with self.assertRaises(NotPermitted) as raised:
@@ -229,9 +227,7 @@ class Joining(HeadsCase):
         self.assertIn("was issued manually", str(raised.exception))
 
     def test_bad_requests(self) -> None:
-        """Invitations with an invalid name, role or lifetime are rejected, and clients cannot
-        invite.
-        """
+        """Invalid names, roles and lifetimes are rejected, and clients cannot invite."""
         for role, name, seconds in (
             (Role.INVITED, "x", HOUR),
             (Role.CHUNK, "../x", HOUR),

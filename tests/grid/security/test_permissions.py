@@ -104,9 +104,7 @@ class Reading(RightsCase):
             pass
 
     def test_ids_cannot_be_guessed(self) -> None:
-        """A content id that the caller may not read gets the same error as one that does not
-        exist.
-        """
+        """A forbidden content id gets the same error as one that does not exist."""
         node = self.run_(self.bob.stat("/home/bob/deep/file"))
         page = head_pb2.Manifest(content_id=node.content_id)
         found = self.run_(self.bob.access.session.call(page, head_pb2.ManifestPage))
@@ -169,6 +167,7 @@ class Guessing(RightsCase):
     """Requests that are answered from the caller's authorized view, sent for forbidden paths."""
 
     def test_nothing_seen(self) -> None:
+        """No reply reveals the names, sizes or locations of another user's files."""
         node = self.run_(self.bob.write_bytes("/home/bob/deep/diary", content(54321)))
         self.run_(self.operator.set_policy("/home/bob", replication=2))
         self.run_(self.bob.write_bytes("/home/bob/old", b"x"))
@@ -280,6 +279,7 @@ class Asking(RightsCase):
         return [(one.who, one.level, one.path, one.connected) for one in found]
 
     def test_odd_levels(self) -> None:
+        """A grant with an unknown permission level is rejected."""
         for level in ("", "write", "READ", "none"):
             odd = self.finished(self.operator.grant("ann", level, "/home"))
             self.failureResultOf(odd, InvalidRequest)

@@ -84,9 +84,7 @@ class Revoking(RevokingCase):
     health = 3
 
     def test_everywhere(self) -> None:
-        """A revocation applies on heads, health nodes and chunk servers, and to open
-        connections.
-        """
+        """A revocation applies on every kind of node, and to connections that are open."""
         reader = self.run_(self.thief.open_read("/f"))
         self.revoke()
         self.grid.advance(SECONDS)
@@ -170,9 +168,7 @@ class Revoking(RevokingCase):
         self.assert_out()
 
     def test_clock_ahead(self) -> None:
-        """A certificate seen before a revocation is revoked even if its issuer's clock was
-        ahead.
-        """
+        """A certificate seen before a revocation is revoked even if it is dated later."""
         ahead = self.issued("thief", 3600)
         self.run_(ahead.stat("/f"))
         self.revoke()
@@ -180,9 +176,7 @@ class Revoking(RevokingCase):
             self.run_(ahead.stat("/f"))
 
     def test_nobody(self) -> None:
-        """An unknown name can be revoked and is reported as never seen; invalid names are
-        rejected.
-        """
+        """An unknown name can be revoked and is reported as unseen; invalid names are refused."""
         revoked = self.run_(self.operator.accounts.revoke("thiev"))
         self.assertFalse(revoked.was_seen)
         self.assertTrue(self.run_(self.operator.accounts.revoke("thief")).was_seen)
@@ -191,6 +185,7 @@ class Revoking(RevokingCase):
                 self.run_(self.operator.accounts.revoke(name))
 
     def test_by_a_client(self) -> None:
+        """A client cannot revoke certificates, and the error says how to act as an operator."""
         with self.assertRaises(NotPermitted) as raised:
             self.run_(self.thief.accounts.revoke("ops"))
         self.assertIn("--grid operator.toml", str(raised.exception))
@@ -207,6 +202,7 @@ class Staying(RevokingCase):
         self.assertIn(advice, str(raised.exception))
 
     def test_oneself(self) -> None:
+        """An operator cannot revoke their own certificate."""
         self.refused("ops", "issue another operator certificate")
 
     def test_head(self) -> None:
@@ -222,9 +218,7 @@ class Staying(RevokingCase):
         self.assertRaises(GridError, self.run_, _stat_at(self, "head-3"))
 
     def test_chunk_server(self) -> None:
-        """Revoking an undrained chunk server requires lose_server, and its chunks are then
-        repaired.
-        """
+        """Revoking an undrained chunk server requires lose_server and triggers repair."""
         self.refused("chunk-1", "filegrid drain chunk-1")
         self.revoke("chunk-1", lose_server=True)
         self.grid.advance(2 * SECONDS)

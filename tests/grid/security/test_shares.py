@@ -88,9 +88,7 @@ class Reading(SharesCase):
             self.assertNotIn(b"/home", body)
 
     def test_file(self) -> None:
-        """A file link serves the latest version with its name, supports ranges and follows
-        renames.
-        """
+        """A file link serves the latest version by name, supports ranges and follows renames."""
         link = self.link("/home/ann/secret")
         self.assertTrue(link.endswith("/secret"))
         status, headers, body = self.ask(link)
@@ -184,9 +182,7 @@ class Ending(SharesCase):
         self.assertEqual(self.ask("/share/none/")[0], 404)
 
     def test_removed(self) -> None:
-        """A link stops working as soon as it is removed; users without "manage" cannot remove
-        it.
-        """
+        """A removed link stops working at once; users without "manage" cannot remove it."""
         self.close_grid()
         bob = self.new("bob")
         self.run_(self.operator.grant("bob", "change", "/home/ann"))
@@ -203,9 +199,7 @@ class Ending(SharesCase):
         self.assertEqual(self.ask(made.link)[0], 404)
 
     def test_with_its_maker(self) -> None:
-        """A link never exceeds its creator's current permissions, and ends if the creator is
-        revoked.
-        """
+        """A link is limited to its creator's permissions, and ends if the creator is revoked."""
         self.close_grid()
         self.run_(self.operator.grant("@nobody", "read", "/"))
         link, inbox = self.link("/home/ann/trip"), self.link("/home/ann/trip", upload=True)
@@ -272,9 +266,7 @@ class UnderWay(SharesCase):
 
 class Adding(SharesCase):
     def test_files(self) -> None:
-        """An upload link adds files under unique names, and cannot read or replace existing
-        files.
-        """
+        """An upload link adds files under unique names, and cannot read or replace any."""
         for closed in (False, True):
             if closed:
                 self.close_grid()

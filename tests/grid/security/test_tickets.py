@@ -178,9 +178,7 @@ class GoingOn(TicketsCase):
         self.assertEqual(asked.count("Complain"), 0)
 
     def test_asleep(self) -> None:
-        """A client with an open file and cached allocations keeps working after a long idle
-        time.
-        """
+        """A client with an open file and cached allocations still works after a long idle time."""
         self.put("/small", b"before")
         self.grid.advance(10 * PERIOD)
         self.read_on(lambda _: None)
@@ -312,9 +310,7 @@ class Grants(TicketsCase):
         self.assertEqual(self.run_(opened.pread(0, len(data))), data)
 
     def test_earlier_chunk_server(self) -> None:
-        """The status warns about a chunk server of an earlier release that does not check
-        tickets.
-        """
+        """The status warns about a chunk server that is too old to check tickets."""
         load = ChunkServer._load
 
         def earlier(server: ChunkServer) -> wire.Load:
@@ -331,9 +327,7 @@ class Grants(TicketsCase):
         self.assertIn("chunk-2 does not enforce grants", warning)
 
     def test_first_release(self) -> None:
-        """A 0.1.0 client works without grants, and gets an error that asks for an upgrade with
-        them.
-        """
+        """A 0.1.0 client works without grants; with grants, its errors ask for an upgrade."""
 
         def hello(identity: Identity, **more: Any) -> frame_pb2.Hello:
             said = hello_of(identity, **more)
