@@ -23,10 +23,10 @@ from filegrid.model import BLOCK_BYTES
 
 _NEWLINE = ord("\n")
 
-READ_AHEAD_BYTES = 2 * 1024 * 1024
+AHEAD_BYTES = 2 * 1024 * 1024
 """The read-ahead size for small sequential reads."""
 
-WRITE_BUFFER_BYTES = 1024 * 1024
+GATHER_BYTES = 1024 * 1024
 """Small writes are buffered up to this size, because each send costs a thread switch."""
 
 
@@ -136,7 +136,7 @@ class GridReader(io.RawIOBase):
         """
         at = self.tell()
         forward = at == self._next_at
-        least = READ_AHEAD_BYTES if forward else BLOCK_BYTES - at % BLOCK_BYTES
+        least = AHEAD_BYTES if forward else BLOCK_BYTES - at % BLOCK_BYTES
         length = max(wanted, least)
         try:
             data = self._runner.run(lambda: self._content.pread(at, length))
@@ -196,9 +196,9 @@ class GridWriter(io.RawIOBase):
             raise ValueError("I/O operation on closed file")
         with flat(data) as view:
             try:
-                if self._buffer or len(view) < WRITE_BUFFER_BYTES:
+                if self._buffer or len(view) < GATHER_BYTES:
                     self._buffer += view
-                    if len(self._buffer) >= WRITE_BUFFER_BYTES:
+                    if len(self._buffer) >= GATHER_BYTES:
                         self._send_buffer()
                 else:
                     self._send(view)

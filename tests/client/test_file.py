@@ -16,7 +16,7 @@ from threading import Thread
 from typing import Any
 from unittest import mock
 
-from filegrid.client.file import WRITE_BUFFER_BYTES
+from filegrid.client.file import GATHER_BYTES
 from filegrid.errors import (
     AlreadyExists,
     DeadlineExceeded,
@@ -239,7 +239,7 @@ class Writing(BlockingCase):
 
         file.write(b"first")
         with mock.patch.object(file, "_send_buffer", lose):
-            self.assertRaises(KeyboardInterrupt, file.write, bytes(WRITE_BUFFER_BYTES))
+            self.assertRaises(KeyboardInterrupt, file.write, bytes(GATHER_BYTES))
         self.assertRaises(KeyboardInterrupt, file.close)
         self.assertRaises(NoSuchPath, self.blocking.stat, "/f")
 
