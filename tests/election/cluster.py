@@ -1,8 +1,8 @@
-"""A cluster of members with logs, on a simulated network, disk and clocks, from one seed.
+"""A seeded simulation of election members, with logs, a network, disks and clocks.
 
-Each member drives the machine as a head does: what it says waits for its ballot, its log is taken
-from whom it obeys, and its acknowledgements are checked again after the sync. The checkers
-(:mod:`tests.election.invariants`) look on after every event.
+Each member drives the state machine as a head does: it stores its ballot before sending messages,
+accepts a log only from its leader, and rechecks the leader after the sync before acknowledging. The
+invariants in :mod:`tests.election.invariants` are checked after every event.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from tests.election.invariants import Promises
 
 LEASE_SECONDS = 1.0
 QUICK_SECONDS = Timing(lease_seconds=LEASE_SECONDS).reply_seconds / 4
-"""What a message and a sync take at most when all is well."""
+"""The maximum duration of a message or a sync when there are no faults."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,9 @@ Log: TypeAlias = tuple[Entry, ...]
 
 @dataclass(frozen=True, slots=True)
 class Append:
-    """All of the leader's log: a small one, so that shipping needs no catching up."""
+    """A message with the leader's entire log, which is small enough to need no catch-up
+    protocol.
+    """
 
     epoch: int
     log: Log
@@ -77,7 +79,7 @@ def newest_membership(log: Log) -> Membership:
 
 @dataclass(slots=True)
 class Weather:
-    """How messages, disks and processes fare."""
+    """The current conditions of the network, the disks and the workload."""
 
     loss: float = 0.0
     repeat: float = 0.0
@@ -85,7 +87,7 @@ class Weather:
     late_seconds: float = 0.0
     usual_seconds: float = QUICK_SECONDS
     sync_seconds: float = QUICK_SECONDS
-    busy: float = 1.0  # how many beats bring a change
+    busy: float = 1.0  # the fraction of heartbeats that append an entry
 
 
 CALM = Weather()
@@ -104,7 +106,7 @@ def stormy(random: random.Random) -> Weather:
 
 
 class Node:
-    """One machine: what is on its disk, its clock, and the process that runs on it, if any."""
+    """One machine: its disk, its clock, and its process if that is running."""
 
     def __init__(self, cluster: Cluster, name: str, log: Log) -> None:
         self.cluster = cluster
@@ -133,7 +135,7 @@ class Node:
     def now(self) -> float:
         return self.offset + self.rate * self.cluster.now
 
-    # The process
+    # Process lifecycle
 
     def start(self) -> None:
         self.run += 1
@@ -159,13 +161,13 @@ class Node:
         self.up = False
 
     def wipe(self) -> None:
-        """A new disk: another incarnation, which knows nothing (R2)."""
+        """Replace the disk, which makes the node a new incarnation with no state (R2)."""
         self.crash()
         self.member = Member(self.member.name, self.member.incarnation + b"1")
         self.stored_ballot, self.stored_log = Ballot(), ()
 
     def later(self, seconds: float, work: Callable[[], object]) -> None:
-        """Work of this run of the process: not while it is paused, and not after a crash."""
+        """Schedule `work` in the current process. A pause delays it and a crash cancels it."""
         run = self.run
 
         def wake() -> None:
@@ -179,14 +181,14 @@ class Node:
         self.cluster.at(self.cluster.now + seconds, wake)
 
     def sync(self, work: Callable[[], object]) -> None:
-        """The disk is slow, and serial; a crash before it is done loses what it was doing."""
+        """Queue `work` on the slow, serial disk. A crash loses any work that has not finished."""
         usual = self.cluster.weather.sync_seconds
         seconds = self.cluster.random.uniform(0, usual)
         self.synced_at = max(self.synced_at, self.cluster.now + seconds)
         self.disk.append(work)
         self.later(self.synced_at - self.cluster.now, lambda: self.disk.popleft()())
 
-    # The machine
+    # Election state machine
 
     def handle(self, event: Event) -> None:
         for effect in self.bully.handle(event, self.now):
@@ -232,10 +234,10 @@ class Node:
         self.stored_ballot = ballot
         self.handle(Stored(ballot))
 
-    # The log
+    # Log replication
 
     def append(self, membership: Membership | None) -> None:
-        """As leader: take an entry, and ship all of the log."""
+        """As leader, append an entry and send the entire log to the other members."""
         epoch = self.bully.epoch
         self.cluster.entries += 1
         log = (*self.log, Entry(epoch, self.cluster.entries, membership))
@@ -300,7 +302,7 @@ class Node:
             self.cluster.promises.commits(self, self.bully.epoch, self.log[:length])
 
     def change_membership(self) -> None:
-        """As leader: take wiped members out and in again, one committed change at a time (R7)."""
+        """As leader, remove and re-add wiped members, one committed change at a time (R7)."""
         membership = newest_membership(self.log)
         last = max(i for i, entry in enumerate(self.log) if entry.membership is not None)
         if last >= self.committed:
@@ -321,11 +323,16 @@ class Node:
 
 
 class Cluster:
-    """:param make: the machine to try, or one with a fault planted."""
+    """A simulated cluster.
+
+    :param make: the state machine class to test, which may have a planted bug.
+    """
 
     def __init__(self, seed: int, size: int, make: type[Bully] = Bully) -> None:
         self.is_uneven = seed % 4 == 3
-        """One member is set to twice the others' lease: then the highest may not be the first."""
+        """Whether one member's lease is twice the others', so that the highest-ranked member may
+        not win.
+        """
         self.random = random.Random(seed)
         self.make = make
         self.now = 0.0
@@ -354,7 +361,7 @@ class Cluster:
         return [node for node in self.nodes if node.up]
 
     def serving(self) -> Node | None:
-        """Whoever may serve now."""
+        """Return the node that may serve now, if any."""
         return next((n for n in self.up if n.bully.may_serve(n.now)), None)
 
     def at(self, when: float, work: Callable[[], object]) -> None:
@@ -362,7 +369,7 @@ class Cluster:
         heapq.heappush(self._queue, (when, self._number, work))
 
     def run(self, seconds: float, until: Callable[[], bool] = lambda: False) -> bool:
-        """Returns whether `until` came true in that time."""
+        """Run for at most `seconds`, and return whether `until` became true."""
         end_at = self.now + seconds
         while not until():
             if self._queue[0][0] > end_at:
@@ -391,7 +398,9 @@ class Cluster:
             self.at(self.now + seconds, deliver)
 
     def _beat(self) -> None:
-        """Leaders take entries, also those that may not know yet that they lead no more."""
+        """Make every leader append or resend entries, including deposed leaders that have not
+        noticed yet.
+        """
         for node in self.up:
             if node.bully.state is State.LEADING and self.now >= node.paused_until:
                 node.change_membership()

@@ -1,4 +1,4 @@
-"""Everything that may go wrong, by chance from the seed, and the calm after it."""
+"""Seeded random fault injection for the election simulation, and the recovery phase after it."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.election.invariants import Broken
 
 STORM_SECONDS = 12 * LEASE_SECONDS
 ELECTED_WITHIN_SECONDS = 6 * LEASE_SECONDS
-"""The bound that the documentation states: all that can hold an election up has passed by then."""
+"""The documented bound on an election, by which every timer that can delay it has expired."""
 
 
 class Storm:
-    """Breaks what it can of a cluster, but wipes no majority of it (R3)."""
+    """A fault injector. It never wipes the disks of a majority (R3)."""
 
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
@@ -44,14 +44,14 @@ class Storm:
         return self.random.choice((0.1, 0.5, 1, 2)) * self.random.uniform(0.5, 1.5) * LEASE_SECONDS
 
     def _node(self) -> Node:
-        """Any node, the leader more often."""
+        """Return a random node, with a bias toward the leader."""
         serving = self.cluster.serving()
         if serving is not None and self.random.random() < 0.4:
             return serving
         return self.random.choice(self.cluster.nodes)
 
     def _cut(self) -> None:
-        """One way, or both, to one other or to all."""
+        """Cut a node's links to one or all other nodes, in one or both directions."""
         node = self._node()
         others = [other for other in self.cluster.nodes if other is not node]
         if self.random.random() < 0.5:
@@ -65,7 +65,7 @@ class Storm:
         self.cluster.at(self.cluster.now + self._seconds(), lambda: self._mend(cut))
 
     def _slow(self) -> None:
-        """Everything on its way to one node takes long, for a while."""
+        """Delay all messages to one node for a while."""
         self._delay(self._node(), self._seconds())
 
     def _delay(self, node: Node, during_seconds: float) -> None:
@@ -76,7 +76,7 @@ class Storm:
         self.cluster.at(until, lambda: [self.cluster.slow.pop(way, None) for way in ways])
 
     def _eclipse(self) -> None:
-        """What the leader hears is old, and soon it is not heard itself."""
+        """Delay messages to the leader, and soon afterward drop messages from it."""
         leader = self.cluster.serving()
         if leader is not None:
             self._delay(leader, 3 * LEASE_SECONDS)
@@ -87,7 +87,7 @@ class Storm:
             self.cluster.at(cut_at + 2 * LEASE_SECONDS, lambda: self._mend(cut))
 
     def _isolate(self) -> None:
-        """The leader hears nobody and is not heard, until another may well have been elected."""
+        """Partition the leader in both directions for long enough to elect another."""
         leader = self.cluster.serving()
         if leader is not None:
             here, there = leader.member.name, [n.member.name for n in self.cluster.nodes]
@@ -96,7 +96,7 @@ class Storm:
             self.cluster.at(self.cluster.now + 2 * LEASE_SECONDS, lambda: self._mend(cut))
 
     def _lose_sight(self) -> None:
-        """One hears the leader no more, and everybody else does."""
+        """Drop the leader's messages to one node only."""
         leader = self.cluster.serving()
         if leader is not None:
             other = self.random.choice(self.cluster.nodes)
@@ -105,7 +105,7 @@ class Storm:
             self.cluster.at(self.cluster.now + 2 * LEASE_SECONDS, lambda: self._mend(cut))
 
     def _coup(self) -> None:
-        """All but the leader are started anew, which it does not learn."""
+        """Restart every node except the leader, without the leader noticing."""
         leader = self.cluster.serving()
         if leader is not None:
             others = [node for node in self.cluster.nodes if node is not leader]
@@ -125,7 +125,7 @@ class Storm:
         node.paused_until = max(node.paused_until, self.cluster.now + self._seconds())
 
     def _crash(self) -> None:
-        """Sometimes with the loss of the disk; often started again at once."""
+        """Crash a node, sometimes wiping its disk, and restart it at once or after a delay."""
         node = self._node()
         wiped = self._wiped | {node.member.name}
         if self.random.random() < 0.1 and len(wiped) <= (len(self.cluster.nodes) - 1) // 2:
@@ -146,7 +146,7 @@ class Storm:
         return (bully.leader, bully.epoch) if bully and bully.leader else None
 
     def _suspect(self) -> None:
-        """A verdict, which some hear."""
+        """Deliver a verdict against the leader to some of the nodes."""
         found = self._leader()
         for node in self.cluster.up:
             if found is not None and self.random.random() < 0.7:
@@ -168,9 +168,9 @@ def heal(cluster: Cluster) -> None:
 
 
 def endure(seed: int, size: int, make: type[Bully] = Bully) -> Cluster:
-    """A storm, the calm after it, and the loss of the leader in that calm.
+    """Run a fault phase and a recovery phase, then crash the leader.
 
-    :raises Broken: where a promise was not kept, or nobody was elected in time.
+    :raises Broken: if an invariant is violated or no leader is elected in time.
     """
     cluster = Cluster(seed, size, make)
     Storm(cluster)
@@ -186,7 +186,7 @@ def endure(seed: int, size: int, make: type[Bully] = Bully) -> Cluster:
 
 
 def _lose_leader(cluster: Cluster) -> None:
-    """The highest of those that are left follows it."""
+    """Crash the leader, and check that the highest-ranked remaining voter succeeds it."""
     leader = cluster.serving()
     if leader is None:
         raise Broken("the leader was lost in the calm")

@@ -1,4 +1,4 @@
-"""What must be true of every run of a cluster, whatever befell it."""
+"""Invariants that must hold in every run of the election simulation."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ if TYPE_CHECKING:
 
 
 class Broken(Exception):
-    """A promise was not kept."""
+    """An invariant was violated."""
 
 
 class Promises:
-    """Looks on, and raises :class:`Broken`."""
+    """An observer of the cluster that raises :class:`Broken` when an invariant is violated."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -39,7 +39,7 @@ class Promises:
             raise Broken(f"at {self._cluster.now:.3f}: {promise}")
 
     def look(self) -> None:
-        """At any instant one serves at most, in an epoch that never falls."""
+        """Check that at most one node is serving and that the served epoch never decreases."""
         leading = [node for node in self._cluster.up if node.bully.state is State.LEADING]
         if len(leading) == 1 and leading[0].bully.epoch == self._served_epoch:
             return
@@ -66,7 +66,9 @@ class Promises:
         self._check(before == candidate, f"{node.member} votes twice in epoch {epoch}")
 
     def elected(self, node: Node, epoch: int) -> None:
-        """One to an epoch, and it has all that was committed in earlier ones."""
+        """Check that each epoch has one leader, and that it has all entries committed in earlier
+        epochs.
+        """
         self._check(epoch not in self._elected, f"two are elected in epoch {epoch}")
         self._check(epoch > node.log[-1].epoch, f"{node.member} resumes its epoch {epoch}")
         self._elected[epoch] = (node.member, node.stored_log)
@@ -74,7 +76,9 @@ class Promises:
             self._check_complete(other, log, epoch)
 
     def commits(self, node: Node, epoch: int, log: Log) -> None:
-        """Whatever is acknowledged stays, in every later term, also in one that has begun."""
+        """Check that every later leader, including one already elected, has the committed
+        entries.
+        """
         self._committed[epoch] = log
         for later in self._elected:
             self._check_complete(epoch, log, later)

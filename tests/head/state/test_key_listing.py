@@ -1,4 +1,4 @@
-"""The tree as a list of keys, against sorted strings."""
+"""Tests that compare listing the tree as object keys with a sorted list of strings."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ NAMES = st.text("a-/0.é", min_size=1, max_size=3).map(lambda text: text.replace
 FILES = st.lists(st.lists(NAMES, min_size=1, max_size=3), max_size=12)
 PIECES = st.text("a-/0.é!", max_size=5)
 MARK = "key"
-"""In the metadata of folders that are keys."""
+"""The metadata entry that marks a folder as a key."""
 
 
 def in_order(texts: set[str]) -> list[str]:
@@ -33,7 +33,7 @@ def in_order(texts: set[str]) -> list[str]:
 
 
 def expected(known: set[str], prefix: str, after: str, delimiter: str) -> list[str]:
-    """What an object store would list."""
+    """Return the keys and common prefixes that an object store would list."""
     found = set()
     for key in known:
         if key.startswith(prefix):
@@ -45,13 +45,16 @@ def expected(known: set[str], prefix: str, after: str, delimiter: str) -> list[s
 
 
 def page_of(grid: Driver, request: ListKeys, name: str = "") -> Keys:
-    """:param name: whose eyes it is for; an operator's, by default."""
+    """Return one page of keys.
+
+    :param name: the client that requests the page; an operator by default.
+    """
     asker = journal.Asker(name=name, is_operator=not name)
     return grid.namespace.seen_by(asker).list_keys(request, 1000)
 
 
 def listed(grid: Driver, prefix: str, after: str, delimiter: str, limit: int) -> list[str]:
-    """All pages."""
+    """Return the keys and common prefixes from all pages."""
     found: list[str] = []
     while True:
         request = ListKeys(
@@ -78,8 +81,9 @@ class Property(unittest.SynchronousTestCase):
         keys: list[list[str]],
         data: st.DataObject,
     ) -> None:
-        """Whatever the names, prefix, delimiter, place and length of pages; of folders only those
-        that say that they are keys."""
+        """The listing matches the model for any names, prefix, delimiter, start and page size. Only
+        marked folders appear as keys.
+        """
         self.patch(keys_module, "MAX_SKIPPED_FOLDERS", data.draw(st.integers(0, 3)))
         grid = Driver()
         grid.does(raise_level=journal.RaiseLevel(level=LATEST))
@@ -104,7 +108,7 @@ class Property(unittest.SynchronousTestCase):
 
 
 def make_key(grid: Driver, path: str) -> None:
-    """A folder that is one."""
+    """Create a folder that is marked as a key."""
     grid.make(path, parents=True)
     attributes = Attributes(metadata={MARK: "1"})
     grid.once(set_attributes=SetAttributes(path=path, attributes=attributes))
@@ -127,7 +131,7 @@ def tree_keys(grid: Driver) -> set[str]:
 
 class Pages(NamespaceTestCase):
     def steps(self, **request: str) -> int:
-        """How many statements a page of two takes."""
+        """Return the number of SQL statements needed for a page of two entries."""
         statements: list[str] = []
         self.grid.database.set_trace_callback(statements.append)
         page = page_of(self.grid, ListKeys(limit=2, **request))
@@ -136,7 +140,7 @@ class Pages(NamespaceTestCase):
         return len(statements)
 
     def test_cost(self) -> None:
-        """What is skipped costs nothing, however much it is."""
+        """The cost of a page does not depend on how many keys it skips."""
         self.grid.make("/b/a/x/y", parents=True)
         self.grid.make("/b/b")
         for number in range(600):
@@ -151,8 +155,9 @@ class Pages(NamespaceTestCase):
             self.assertLess(self.steps(**request), 25, request)
 
     def test_folders_without_keys(self) -> None:
-        """Folders in which no key is are not shown, and however many they are, a page looks at a
-        bounded part of them."""
+        """Folders that contain no keys are not listed, and one page examines a bounded number of
+        them.
+        """
         self.patch(keys_module, "MAX_SKIPPED_FOLDERS", 50)
         self.grid.does(raise_level=journal.RaiseLevel(level=LATEST))
         for number in range(120):
@@ -169,7 +174,7 @@ class Pages(NamespaceTestCase):
         self.assertEqual(listed(self.grid, "/b/", "", "", 10), ["/b/a/200/", "/b/z"])
 
     def test_long_prefix(self) -> None:
-        """A prefix that is longer than any name keeps a head no longer."""
+        """A prefix longer than any valid name does not add to the cost of a listing."""
         statements: list[str] = []
         self.grid.database.set_trace_callback(statements.append)
         page_of(self.grid, ListKeys(prefix=f"/{'-' * 2000}"))
@@ -177,26 +182,26 @@ class Pages(NamespaceTestCase):
         self.assertLess(len(statements), 300)
 
     def test_no_prefix(self) -> None:
-        """Keys begin with a slash, and so do prefixes."""
+        """An empty prefix is rejected, since keys and prefixes start with a slash."""
         self.assertRaises(InvalidRequest, page_of, self.grid, ListKeys())
 
     def test_group_that_is_a_key(self) -> None:
-        """A group is told once, also where one of its keys has nothing behind the delimiter."""
+        """A common prefix is listed once, even if one of its keys ends with the delimiter."""
         for path in ("/a", "/a-b", "/ab", "/b"):
             self.grid.put(path)
         page = page_of(self.grid, ListKeys(prefix="/", delimiter="a"))
         self.assertEqual((page.groups, [one.path for one in page.nodes]), (["/a"], ["/b"]))
 
     def test_long(self) -> None:
-        """A page ends early where it would not fit into a frame."""
+        """A page ends early if it would not fit in a frame."""
         self.patch(keys_module, "PAGE_BYTES", 1000)
         for number in range(10):
             self.grid.put(f"/{number}{'x' * 200}")
         self.assertEqual(len(listed(self.grid, "/", "", "", 10)), 10)
         self.assertEqual(len(page_of(self.grid, ListKeys(prefix="/")).nodes), 2)
 
-    def test_rights(self) -> None:
-        """Nobody sees more than what he may read, and the way there."""
+    def test_permissions(self) -> None:
+        """A client sees only the keys that it may read and the prefixes that lead to them."""
         self.grid.does(raise_level=journal.RaiseLevel(level=LATEST))
         for folder in ("/b/ann/x", "/b/ann-2", "/b/bob"):
             self.grid.make(folder, parents=True)

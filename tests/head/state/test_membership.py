@@ -1,4 +1,4 @@
-"""Which heads are to vote: steps of one, and none that nobody could take back."""
+"""Tests for changing the set of voting heads one safe step at a time."""
 
 from __future__ import annotations
 
@@ -30,50 +30,56 @@ class Steps(SynchronousTestCase):
         removed: str = "",
         ready: tuple[Member, ...] = (A, B, C, D, ANEW),
     ) -> frozenset[Member] | None:
-        """What A, which leads, proposes next."""
+        """Return the voters that leader A proposes next, or None."""
         return next_voters(
             frozenset(voters), me=A, present=present, removed=removed, ready=lambda m: m in ready
         )
 
     def test_nothing_to_do(self) -> None:
-        """Where all is as it should be nothing is changed, whoever is away."""
+        """No change is proposed if the voters are already correct, even if some are down."""
         self.assertIsNone(self.step(B, C))
         self.assertIsNone(self.step())
 
     def test_added(self) -> None:
-        """One that has come gets a vote once it has caught up."""
+        """A new head becomes a voter once it has caught up."""
         self.assertIsNone(self.step(B, C, D, ready=()))
         self.assertEqual(self.step(B, C, D), {A, B, C, D})
 
-    def test_not_beside_a_dead_one(self) -> None:
-        """None is added while one that votes is away: that one comes back or is removed first."""
+    def test_not_added_while_a_voter_is_down(self) -> None:
+        """No voter is added while an existing voter is down; that voter must first return or be
+        removed.
+        """
         self.assertIsNone(self.step(B, D))
         self.assertEqual(self.step(B, D, removed="c"), {A, B})
         self.assertEqual(self.step(B, D, voters=(A, B), removed="c"), {A, B, D})
 
     def test_removed(self) -> None:
-        """One that is removed loses its vote, also where it is dead; it does not get it back."""
+        """A removed head loses its vote, even if it is down, and does not regain it."""
         self.assertEqual(self.step(B, C, removed="c"), {A, B})
         self.assertEqual(self.step(B, removed="c"), {A, B})
         self.assertIsNone(self.step(B, C, voters=(A, B), removed="c"))
 
     def test_needed(self) -> None:
-        """It keeps its vote where those that are left could not decide."""
+        """A removed head keeps its vote if the remaining heads would have no quorum."""
         self.assertIsNone(self.step(C, removed="c"))
         self.assertIsNone(self.step(C, voters=(A, C, D), removed="c"))
 
     def test_replaced(self) -> None:
-        """One comes before another goes, so that there are never fewer than there were."""
+        """A replacement is added before the old voter is removed, so the number of voters never
+        drops.
+        """
         self.assertEqual(self.step(B, C, D, removed="b"), {A, B, C, D})
         self.assertEqual(self.step(B, C, D, voters=(A, B, C, D), removed="b"), {A, C, D})
 
     def test_wiped(self) -> None:
-        """One that lost its disk loses its old vote first (R2)."""
+        """A head that has lost its disk loses its old vote before it gets a new one (R2)."""
         self.assertEqual(self.step(B, ANEW), {A, B})
         self.assertEqual(self.step(B, ANEW, voters=(A, B)), {A, B, ANEW})
 
     def test_leader(self) -> None:
-        """The leader never takes its own vote: it lets another one lead, the one with most."""
+        """A removed leader does not drop its own vote, but hands over to the most up-to-date
+        voter.
+        """
         self.assertIsNone(self.step(B, C, removed="a"))
 
         def chosen(*present: Member, removed: str) -> Member | None:
@@ -96,15 +102,16 @@ class Steps(SynchronousTestCase):
         st.sets(NAMES),
         st.sets(MEMBERS),
     )
-    def test_laws(
+    def test_invariants(
         self,
         voters: frozenset[Member],
         present: frozenset[Member],
         removed: set[str],
         ready: set[Member],
     ) -> None:
-        """Whatever there is: a step is of one voter, its majority meets the old one's, the leader
-        stays, and nobody comes in who is not ready or was removed."""
+        """Every step changes one voter, keeps the old and new quorums overlapping, keeps the
+        leader, and adds only a head that is ready and not removed.
+        """
         me = min(voters)
         others = present - {me}
         following = next_voters(
@@ -133,7 +140,7 @@ class Logged(NamespaceTestCase):
         self.grid.does(configure=journal.Configure(voters=voters))
 
     def test_added_and_removed(self) -> None:
-        """What was said last of a head holds."""
+        """The latest command to add or remove a head takes effect."""
         self.configure("a", "b")
         self.grid.does(add_head=wire.AddHead(name="c", address="c:1"))
         self.grid.does(remove_head=wire.RemoveHead(name="b"))
@@ -143,8 +150,7 @@ class Logged(NamespaceTestCase):
         self.assertEqual(self.wanted(), {"b": True, "c": False})
 
     def test_refused(self) -> None:
-        """The last head that votes is not removed, nor one that is not there; nor are there too
-        many."""
+        """Removing the last voter or an unknown head is rejected, as is adding too many heads."""
         self.configure("a", "b")
         self.refused(self.grid.does(remove_head=wire.RemoveHead(name="x")), InvalidRequest, "x")
         self.grid.does(remove_head=wire.RemoveHead(name="b"))
@@ -155,7 +161,7 @@ class Logged(NamespaceTestCase):
         self.refused(outcome, InvalidRequest, "z")
 
     def test_older_state(self) -> None:
-        """A state of the release before is brought up to date when it is opened."""
+        """A database from the previous release is migrated when it is opened."""
         from filegrid.head.state.schema import SCHEMA_VERSION, open_schema
 
         database = self.grid.database

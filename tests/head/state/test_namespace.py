@@ -34,7 +34,7 @@ from tests.head.entries import CHUNK_BYTES, Driver, NamespaceTestCase, chunk, pu
 
 class Folders(NamespaceTestCase):
     def test_make(self) -> None:
-        """A folder that was made is listed, and stat tells its version and its time."""
+        """A new folder is listed, and stat returns its version and modification time."""
         outcome = self.grid.make("/a")
         self.assertEqual(self.grid.names(), ["/a"])
         node = self.grid.namespace.stat("/a/")
@@ -43,14 +43,14 @@ class Folders(NamespaceTestCase):
         self.assertEqual((node.version, node.mtime_ms, node.size), (len(self.grid.log), 5, 0))
 
     def test_make_again(self) -> None:
-        """A folder is made once, but with parents one that is there will do."""
+        """Creating an existing folder fails unless `parents` is set."""
         first = self.grid.make("/a")
         self.refused(self.grid.make("/a"), AlreadyExists, "/a")
         self.assertEqual(self.grid.make("/a", parents=True), first)
         self.refused(self.grid.make("/"), AlreadyExists, "/")
 
     def test_missing_parent(self) -> None:
-        """Without parents the first folder that is missing is named."""
+        """Without `parents`, the error names the first missing folder."""
         self.grid.make("/a")
         self.refused(self.grid.make("/a/b/c/d"), NoSuchPath, "/a/b")
         self.grid.make("/a/b/c/d", parents=True)
@@ -58,7 +58,7 @@ class Folders(NamespaceTestCase):
         self.assertEqual(self.grid.names("/a/b/c"), ["/a/b/c/d"])
 
     def test_file_in_the_way(self) -> None:
-        """Nothing is made below a file or in its place."""
+        """Nothing can be created below a file, and no folder in its place."""
         self.grid.put("/f")
         self.refused(self.grid.make("/f"), AlreadyExists, "/f")
         self.refused(self.grid.make("/f/a"), NotAFolder, "/f")
@@ -66,7 +66,7 @@ class Folders(NamespaceTestCase):
         self.refused(self.grid.put("/f/g"), NotAFolder, "/f")
 
     def test_bad_path(self) -> None:
-        """What is no path is refused, and a fault changes nothing but its own record."""
+        """An invalid path is rejected, and only the record of the failure is stored."""
         before = self.grid.dump()
         self.refused(self.grid.make("a/../b"), InvalidPath)
         after = [line for line in self.grid.dump() if line not in before]
@@ -75,7 +75,7 @@ class Folders(NamespaceTestCase):
         )
 
     def test_pages(self) -> None:
-        """A listing comes in pages, in the byte order of the names."""
+        """A listing is paginated in the byte order of the names."""
         for name in ("b", "é", "a", "Z", "a b"):
             self.grid.make(f"/d/{name}", parents=True)
         first = self.grid.namespace.list_folder("/d", "", 3)
@@ -86,7 +86,7 @@ class Folders(NamespaceTestCase):
         self.assertFalse(last.more)
 
     def test_deep_pages(self) -> None:
-        """A page of very long paths still fits into a frame, and the next goes on behind it."""
+        """A page of very long paths fits in a frame, and the next page continues after it."""
         deep, below = f"/{'d' * 250}" * 15, f"/{'e' * 250}" * 10
         for number in range(600):
             self.grid.make(f"{deep}/{number:03}", parents=True)
@@ -99,8 +99,8 @@ class Folders(NamespaceTestCase):
         self.assertEqual((first.more, last.more), (True, False))
         self.assertEqual(len(first.nodes) + len(last.nodes), 600)
 
-    def test_far_down(self) -> None:
-        """What is there is found at any depth, and what is not there is told."""
+    def test_deep_paths(self) -> None:
+        """At any depth, an existing path is found and a missing one raises NoSuchPath."""
         path = ""
         for _ in range(20):
             path += "/d"
@@ -108,8 +108,8 @@ class Folders(NamespaceTestCase):
             self.assertEqual(self.grid.namespace.stat(path).path, path)
             self.assertRaises(NoSuchPath, self.grid.namespace.stat, f"{path}/no")
 
-    def test_list_what_is_no_folder(self) -> None:
-        """Only folders that exist are listed."""
+    def test_list_non_folder(self) -> None:
+        """Listing a file or a missing path raises an error."""
         self.grid.put("/f")
         self.assertRaises(NotAFolder, self.grid.names, "/f")
         self.assertRaises(NoSuchPath, self.grid.names, "/g")
@@ -117,7 +117,9 @@ class Folders(NamespaceTestCase):
 
 class Files(NamespaceTestCase):
     def test_publish(self) -> None:
-        """A published file has what was published, and its chunks know where they belong."""
+        """A published file has the given size and chunks, and each chunk's record points back to
+        it.
+        """
         chunks = [self.grid.new_chunk(), self.grid.new_chunk(10)]
         outcome = self.grid.put("/f", *chunks)
         node = self.grid.namespace.stat("/f")
@@ -141,7 +143,7 @@ class Files(NamespaceTestCase):
         )
 
     def test_first_in_folder(self) -> None:
-        """The files of a group are looked up together, also in a folder that nothing met before."""
+        """The files of a batch are looked up together, even in a folder that is not cached yet."""
         self.grid.make("/a/b", parents=True)
         before = len(self.grid.log)
         for number in range(20):
@@ -156,14 +158,14 @@ class Files(NamespaceTestCase):
         self.assertLess(len(looks), 6)
 
     def test_empty(self) -> None:
-        """An empty file has no chunks, and the digest of nothing."""
+        """An empty file has no chunks and the digest of empty input."""
         node = self.grid.put("/f").node
         self.assertEqual((node.size, node.chunk_count), (0, 0))
         self.assertEqual(node.digest, blake3(b"").digest())
         self.assertEqual(self.grid.namespace.manifest(node.content_id, 0, 9), ([], False))
 
     def test_exists(self) -> None:
-        """A file is replaced only where that was asked for, and a folder never."""
+        """A file is replaced only if `replace` is set, and never replaces a folder."""
         self.grid.put("/f")
         self.grid.make("/d")
         self.refused(self.grid.put("/f"), AlreadyExists, "/f")
@@ -175,7 +177,7 @@ class Files(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.counts().files, 1)
 
     def test_base_version(self) -> None:
-        """A change that is based on a version is made to that version only (R11)."""
+        """A change with a base version applies only to that version (R11)."""
         version = self.grid.put("/f").node.version
         self.refused(self.grid.put("/f", base_version=version + 1), VersionConflict, "/f")
         newer = self.grid.put("/f", base_version=version).node.version
@@ -184,7 +186,7 @@ class Files(NamespaceTestCase):
         self.refused(self.grid.put("/f", base_version=newer), VersionConflict, "/f")
 
     def test_inconsistent(self) -> None:
-        """What does not add up is refused."""
+        """A publication with inconsistent fields is rejected."""
         whole, short = self.grid.new_chunk(), self.grid.new_chunk(10)
         wrong: list[dict[str, Any]] = [
             {"size": CHUNK_BYTES + 11},
@@ -214,7 +216,7 @@ class Files(NamespaceTestCase):
         self.assertEqual(self.grid.names(), ["/f"])
 
     def test_chunks_are_new(self) -> None:
-        """A chunk is of the caller's session, and is published once (R14)."""
+        """A chunk must belong to the caller's session and can be published only once (R14)."""
         other = self.grid.open_session()
         self.refused(self.grid.put("/f", chunk(other, 1)), InvalidRequest)
         one = self.grid.new_chunk()
@@ -235,7 +237,7 @@ class Files(NamespaceTestCase):
 
 class Renaming(NamespaceTestCase):
     def test_tree(self) -> None:
-        """A whole folder is moved, and what is in it keeps its version."""
+        """Renaming a folder moves its whole subtree, whose files keep their versions."""
         self.grid.make("/a/b", parents=True)
         node = self.grid.put("/a/b/f", self.grid.new_chunk()).node
         self.grid.make("/c")
@@ -247,8 +249,10 @@ class Renaming(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.totals("/a"), (0, 0))
         self.assertEqual(self.grid.namespace.totals("/c"), (1, CHUNK_BYTES))
 
-    def test_nowhere(self) -> None:
-        """Nothing is moved from or to where nothing is, into itself, or over the root."""
+    def test_invalid(self) -> None:
+        """A rename fails if the source or the target's parent is missing, if it moves a folder into
+        itself, or if it involves the root.
+        """
         self.grid.make("/a")
         self.refused(self.grid.rename("/x", "/y"), NoSuchPath, "/x")
         self.refused(self.grid.rename("/a", "/y/z"), NoSuchPath, "/y")
@@ -257,12 +261,14 @@ class Renaming(NamespaceTestCase):
         self.refused(self.grid.rename("/a", "/", replace=True), FolderNotEmpty, "/")
 
     def test_to_itself(self) -> None:
-        """A move to where it is already changes nothing."""
+        """Renaming a path to itself changes nothing."""
         self.grid.make("/a")
         self.assertEqual(self.grid.rename("/a", "/a/").node, self.grid.namespace.stat("/a"))
 
     def test_replace_file(self) -> None:
-        """A file takes another's place only where that was asked for; the other is trash."""
+        """A rename replaces a file only if `replace` is set, and the replaced file goes to the
+        trash.
+        """
         source = self.grid.put("/a", self.grid.new_chunk(1)).node
         target = self.grid.put("/b", self.grid.new_chunk(2)).node
         self.refused(self.grid.rename("/a", "/b"), AlreadyExists, "/b")
@@ -273,7 +279,7 @@ class Renaming(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.counts(), NamespaceTotals(files=1, bytes=1, chunks=2))
 
     def test_replace_folder(self) -> None:
-        """A folder takes the place of an empty folder alone, and kinds do not mix."""
+        """A folder can replace only an empty folder; files and folders never replace each other."""
         self.grid.make("/a/x", parents=True)
         self.grid.make("/b/y", parents=True)
         self.grid.put("/f")
@@ -287,7 +293,7 @@ class Renaming(NamespaceTestCase):
 
 class TheRest(NamespaceTestCase):
     def test_one_creation(self) -> None:
-        """A grid is created once (R1), and no session is opened before."""
+        """A grid is created only once (R1), and no session can be opened before that."""
         again = self.grid.does(create_grid=journal.CreateGrid(grid_id="h", lineage=2))
         self.refused(again, AlreadyExists)
         self.assertEqual(self.grid.namespace.registers().grid_id, "g")
@@ -297,7 +303,7 @@ class TheRest(NamespaceTestCase):
         self.assertEqual(outcome.fault.code, wire.ERROR_CODE_UNAVAILABLE)
 
     def test_servers(self) -> None:
-        """A chunk server is known by its last registration."""
+        """A chunk server's latest registration replaces the earlier ones."""
         first = journal.RegisterServer(name="chunk-1", incarnation=b"i", rack="r", address="h:1")
         self.assertEqual(self.grid.does(register_server=first).count, 1)
         self.assertEqual(self.grid.does(register_server=first).count, 0)
@@ -307,7 +313,7 @@ class TheRest(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.servers(), [server])
 
     def test_sweep(self) -> None:
-        """All named chunks are seen, each once, in pages."""
+        """Paging through the chunks returns each referenced chunk exactly once."""
         chunks = [self.grid.new_chunk() for _ in range(5)]
         self.grid.put("/f", *chunks[:3])
         self.grid.put("/g", *chunks[3:])
@@ -317,14 +323,17 @@ class TheRest(NamespaceTestCase):
         self.assertEqual(seen, [one.id for one in chunks])
 
     def test_unknown_command(self) -> None:
-        """A change of a later release is not passed over: the state stays as it was before it."""
+        """An unknown command from a newer release raises an error instead of being skipped, and
+        leaves the state unchanged.
+        """
         before = self.grid.dump()
         self.assertRaises(UnsupportedVersion, self.grid.does)
         self.assertEqual(self.grid.dump(), before)
 
-    def test_little(self) -> None:
-        """What may touch thousands of rows is no little change, for which a leader would stop all
-        else that it does (R5)."""
+    def test_is_cheap(self) -> None:
+        """A command that may touch thousands of rows is not cheap, so it does not block the
+        leader's reactor thread (R5).
+        """
         session = self.grid.session
         for command, is_one in (
             (journal.Command(make_folder=wire.MakeFolder(path="/a/b", parents=True)), True),
@@ -334,8 +343,9 @@ class TheRest(NamespaceTestCase):
             self.assertEqual(is_cheap(command), is_one)
 
     def test_level(self) -> None:
-        """A state says the log's level where any release looks first: in the database, and on its
-        way to another head, where one that does not know the level keeps what it has."""
+        """The feature level is recorded in the version of the database and of a snapshot, which
+        every release checks first. A head that does not support the level keeps its old state.
+        """
         raised = journal.RaiseLevel(level=LATEST, release="9.9")
         self.grid.does(raise_level=raised)
         self.grid.make("/a")
@@ -351,9 +361,10 @@ class TheRest(NamespaceTestCase):
         self.assertRaises(UnsupportedVersion, other.namespace.replace, BytesIO(stream).read)
         self.assertEqual(other.names(), ["/a"])
 
-    def test_no_room(self) -> None:
-        """A state for which there is no room is not taken in, and the disk is said to be full: who
-        sends it waits then."""
+    def test_disk_full(self) -> None:
+        """A snapshot that does not fit is not installed, and the error reports a full disk so that
+        the sender waits.
+        """
         for number in range(500):
             self.grid.make(f"/{number}")
         stream = b"".join(snapshot.pages(self.grid.database))
@@ -366,7 +377,7 @@ class TheRest(NamespaceTestCase):
         self.assertEqual(other.names(), ["/b"])
 
     def test_no_version(self) -> None:
-        """A database that lost its version to a damaged disk is not taken for a new one."""
+        """A database whose schema version was lost to corruption is not mistaken for a new one."""
         self.grid.make("/a")
         self.grid.database.execute("PRAGMA user_version = 0")
         with self.assertRaisesRegex(sqlite3.DatabaseError, "no schema version"):
@@ -374,7 +385,7 @@ class TheRest(NamespaceTestCase):
         self.assertEqual(self.grid.names(), ["/a"])
 
     def test_newer_schema(self) -> None:
-        """A database of a later release is refused by name (R24)."""
+        """A database from a newer release is rejected with UnsupportedVersion (R24)."""
         database = sqlite3.connect(":memory:")
         database.execute(f"PRAGMA user_version = {STATE.newest + 1}")
         self.assertRaises(UnsupportedVersion, Namespace, database)

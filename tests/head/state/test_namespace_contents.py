@@ -1,4 +1,4 @@
-"""Tests for contents: staged, appended to, thrown away and purged."""
+"""Tests for staging, appending to, trashing and purging file contents."""
 
 from __future__ import annotations
 
@@ -55,12 +55,12 @@ class Staging(NamespaceTestCase):
         self.refused(self.grid.once(publish=publish), InvalidRequest)
 
     def test_of_another_session(self) -> None:
-        """Only the session that made a content id stages for it."""
+        """Only the session that created a content id may stage chunks for it."""
         other = self.grid.open_session()
         self.refused(self.stage(self.grid.new_id(other), 0, self.grid.new_chunk()), InvalidRequest)
 
     def test_dropped_with_the_session(self) -> None:
-        """What a session staged and did not publish goes with it."""
+        """Chunks that were staged but not published are dropped when their session ends."""
         content_id = self.grid.new_id()
         before = self.grid.dump()
         self.stage(content_id, 0, self.grid.new_chunk())
@@ -71,7 +71,7 @@ class Staging(NamespaceTestCase):
 
 class Appending(NamespaceTestCase):
     def test_inherits(self) -> None:
-        """An append keeps whole chunks of its base, and both versions name them."""
+        """An append keeps the full chunks of its base, and both versions reference them."""
         one, short = self.grid.new_chunk(), self.grid.new_chunk(9)
         base = self.grid.put("/f", one, short).node
         longer = self.grid.new_chunk(20)
@@ -88,7 +88,7 @@ class Appending(NamespaceTestCase):
         )
 
     def test_shared_chunks_stay(self) -> None:
-        """A chunk is released only when no content names it any more."""
+        """A chunk is released only when no version references it."""
         one, short = self.grid.new_chunk(), self.grid.new_chunk(9)
         base = self.grid.put("/f", one, short).node
         fields = {"base_version": base.version, "inherited_chunks": 1}
@@ -100,7 +100,9 @@ class Appending(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.counts().chunks, 0)
 
     def test_refused(self) -> None:
-        """Only the chunks of the named base are inherited, and only whole ones before the last."""
+        """Chunks can be inherited only from the named base version, and a short chunk only as the
+        last one.
+        """
         one, short = self.grid.new_chunk(), self.grid.new_chunk(9)
         version = self.grid.put("/f", one, short).node.version
         more = self.grid.new_chunk()
@@ -112,7 +114,7 @@ class Appending(NamespaceTestCase):
         self.refused(put("/f", more, before=before, inherited_chunks=2, **fields), InvalidRequest)
 
     def test_highest_replication(self) -> None:
-        """A shared chunk is wanted as often as the version says that wants it most."""
+        """A shared chunk has the highest replication of the versions that reference it."""
         one = self.grid.new_chunk()
         base = self.grid.put("/f", one, replication=5).node
         fields = {"base_version": base.version, "inherited_chunks": 1, "replication": 2}
@@ -133,7 +135,7 @@ class Changing(NamespaceTestCase):
         self.base = self.grid.put("/f", *self.old).node
 
     def change(self, *places: int, passing: bool = False, **more: Any) -> journal.Outcome:
-        """Of the first two chunks, and whatever else is said."""
+        """Publish a version that replaces the chunks at `places`, with extra fields from `more`."""
         self.new = {place: self.grid.new_chunk() for place in places}
         kept = [self.new.get(place, chunk) for place, chunk in enumerate(self.old)]
         changed = [
@@ -149,8 +151,9 @@ class Changing(NamespaceTestCase):
         return self.grid.put("/f", before=kept, **{**fields, **more})
 
     def test_changed(self) -> None:
-        """The new version has its own chunk there, the old one keeps its, and they share the
-        others."""
+        """The new version has the replacement chunk, the old version keeps the original, and they
+        share the rest.
+        """
         outcome = self.change(1)
         self.assertEqual(list(outcome.published), [self.new[1].id])
         namespace, (first, old, last) = self.grid.namespace, self.old
@@ -163,13 +166,15 @@ class Changing(NamespaceTestCase):
         self.grid.now_ms += 2000
         self.assertEqual({*self.grid.purge().released}, {first.id, old.id, last.id})
 
-    def test_passing(self) -> None:
-        """What came between is not kept in the trash."""
+    def test_intermediate_version(self) -> None:
+        """An intermediate version is not kept in the trash."""
         self.change(0, passing=True)
         self.assertEqual(list(self.grid.purge().released), [self.old[0].id])
 
     def test_refused(self) -> None:
-        """Only what is inherited can be changed, each chunk once, in order and of its length."""
+        """Only inherited chunks can be replaced: each at most once, in order, and with the same
+        length.
+        """
         again = [wire.ChangedChunk(index=1, chunk=self.grid.new_chunk().to_wire())] * 2
         for places, wrong in (
             ((1, 0), {}),
@@ -182,7 +187,7 @@ class Changing(NamespaceTestCase):
 
 
 class Parts(NamespaceTestCase):
-    """Appends that keep the beginning of the last chunk where it is."""
+    """Appends that add an extent and leave the start of the last chunk in place."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -203,7 +208,9 @@ class Parts(NamespaceTestCase):
         return self.grid.put("/f", before=[whole], **{**fields, **more})
 
     def test_kept(self) -> None:
-        """The old chunk is in both versions, and of the new one the file has a chunk of parts."""
+        """Both versions reference the old chunk, which in the new version is the first of two
+        extents.
+        """
         outcome = self.append(continues=True)
         self.assertEqual(list(outcome.published), [self.added.id])
         self.assertEqual(outcome.node.size, 2 * BLOCK_BYTES + 9)
@@ -215,8 +222,8 @@ class Parts(NamespaceTestCase):
         self.assertEqual((origin.index, origin.start), (0, 2 * BLOCK_BYTES))
         self.assertEqual([one.chunk_id for one in origin.before], [self.old.id])
 
-    def test_base_goes(self) -> None:
-        """What a version continues is not kept in the trash, as nothing of it was lost."""
+    def test_base_is_purged(self) -> None:
+        """The base of an append is not kept in the trash, because none of its data was lost."""
         self.append(continues=True)
         self.assertTrue(self.grid.namespace.purge_due(self.grid.now_ms))
         self.assertEqual(list(self.grid.purge().released), [])
@@ -224,7 +231,7 @@ class Parts(NamespaceTestCase):
         self.assertEqual(set(self.grid.purge().released), {self.old.id, self.added.id})
 
     def test_refused(self) -> None:
-        """Only whole blocks that the base version has are kept, and only of a base version."""
+        """An append requires a base version and can keep only whole blocks that the base has."""
         for wrong in (
             {"kept": 2 * BLOCK_BYTES + 5},
             {"kept": 3 * BLOCK_BYTES},
@@ -241,8 +248,9 @@ class Parts(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.stat("/f"), self.base)
 
     def test_used_again(self) -> None:
-        """What an append added is in no other upload, however many changes a head applies at once:
-        else the states of the heads would differ."""
+        """An appended extent cannot be reused by another upload. The result is the same for any
+        batch size, so that heads do not diverge.
+        """
         self.append()
         self.refused(self.grid.put("/g", self.grid.new_chunk(), self.added), InvalidRequest)
         with closing(sqlite3.connect(":memory:")) as database:
@@ -250,7 +258,7 @@ class Parts(NamespaceTestCase):
             self.assertEqual(list(database.iterdump()), self.grid.dump())
 
     def test_below_its_level(self) -> None:
-        """Nothing of it is taken while some head might not know it."""
+        """Extents are rejected until every head supports them."""
         self.grid = Driver()
         self.old = self.grid.new_chunk(2 * BLOCK_BYTES + 5)
         self.base = self.grid.put("/f", self.old).node
@@ -260,7 +268,7 @@ class Parts(NamespaceTestCase):
 
 class Removing(NamespaceTestCase):
     def test_file(self) -> None:
-        """A removed file is gone from the tree, stays readable, and is purged when it is due."""
+        """A removed file leaves the tree, stays readable by content id, and is purged when due."""
         one = self.grid.new_chunk()
         node = self.grid.put("/f", one).node
         self.assertEqual(self.grid.remove("/f").count, 1)
@@ -282,7 +290,7 @@ class Removing(NamespaceTestCase):
         self.assertEqual((record.chunk, record.released_ms), (one, 1000))
 
     def test_collected(self) -> None:
-        """A released chunk is told of until its collection is logged."""
+        """A released chunk is listed until its garbage collection is logged."""
         one = self.grid.new_chunk()
         self.grid.put("/f", one)
         self.grid.remove("/f", now=True)
@@ -296,7 +304,7 @@ class Removing(NamespaceTestCase):
         self.assertEqual(released_before(51, 10), [])
 
     def test_folder(self) -> None:
-        """A folder with something in it is removed only on purpose, whatever is below."""
+        """A non-empty folder is removed only with `recursive`, which removes its whole subtree."""
         self.grid.make("/a/b", parents=True)
         self.grid.put("/a/b/f", self.grid.new_chunk())
         self.refused(self.grid.remove("/a"), FolderNotEmpty, "/a")
@@ -309,7 +317,7 @@ class Removing(NamespaceTestCase):
         self.assertEqual(self.grid.names(), [])
 
     def test_purged_in_steps(self) -> None:
-        """A purge takes no more than its limit, and tells by its count that there is more."""
+        """A purge stops at its limit, and a count equal to the limit shows that more remains."""
         self.grid.make("/a/b/c", parents=True)
         chunks = [self.grid.new_chunk() for _ in range(5)]
         self.grid.put("/a/b/f", *chunks)
@@ -328,10 +336,10 @@ class Removing(NamespaceTestCase):
         left = [line for line in rows if not any(f'"{name}"' in line for name in clean)]
         self.assertEqual(sum('"nodes"' in line for line in left), 2)
         self.assertEqual(sum('"folders"' in line for line in left), 1)
-        self.assertEqual(len(left), 4)  # and the session
+        self.assertEqual(len(left), 4)  # the fourth row is the session
 
     def test_partly_purged(self) -> None:
-        """A version that was partly taken apart is never read as if it were whole (R19)."""
+        """A partly purged version cannot be read as if it were complete (R19)."""
         chunks = [self.grid.new_chunk() for _ in range(3)]
         node = self.grid.put("/f", *chunks).node
         self.grid.remove("/f", now=True)
@@ -340,7 +348,7 @@ class Removing(NamespaceTestCase):
         self.assertRaises(ContentCollected, namespace.manifest, node.content_id, 0, 9)
 
     def test_without_trash(self) -> None:
-        """Without a stay in the trash what was replaced is due at once."""
+        """With a trash time of zero, a replaced version is due for purging at once."""
         one = self.grid.new_chunk()
         self.grid.put("/f", one)
         publish = publication("/f", self.grid.new_id(), [], replace=True)

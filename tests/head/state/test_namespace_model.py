@@ -1,4 +1,4 @@
-"""The namespace against a model in a few lines, whatever is done in whatever order."""
+"""Tests that compare the namespace with a simple model under random operations."""
 
 from __future__ import annotations
 
@@ -47,9 +47,9 @@ def text(path: Names) -> str:
 
 
 class Model(Tree[tuple[Chunk, ...]]):
-    """The tree that simulations go by, with a trash.
+    """The simulator's model of the tree, extended with a trash.
 
-    :ivar due_ms: when what is thrown away now is taken apart.
+    :ivar due_ms: the time at which files trashed now are purged.
     """
 
     due_ms = 0
@@ -67,7 +67,7 @@ class Model(Tree[tuple[Chunk, ...]]):
         return [chunks for chunks in contents if chunks is not None]
 
     def contents(self) -> list[tuple[Chunk, ...]]:
-        """Of all files, those in the trash with them."""
+        """Return the chunks of every file, including those in the trash."""
         return self.files() + [chunks for _, gone in self.trash for chunks in gone]
 
     def named(self) -> set[bytes]:
@@ -94,8 +94,9 @@ class Comparison(RuleBasedStateMachine):
         self.released: set[bytes] = set()
 
     def teardown(self) -> None:
-        """In groups, which read and write many rows at once, the log makes the same state; also
-        where their transaction is held, whoever reads meanwhile."""
+        """Check that the log produces the same state when applied in batches, or in an open
+        transaction with reads in between.
+        """
         log, dump = self.grid.log, self.grid.dump()
         self.grid.database.close()
         for size in (4, len(log)):
@@ -119,13 +120,16 @@ class Comparison(RuleBasedStateMachine):
 
     @rule(back=st.integers(1, 8))
     def repeat(self, back: int) -> None:
-        """A change that is asked for again is not made again, in the same group or later."""
+        """Retry a recent command, which must have no effect in the same batch or a later one."""
         command = self.grid.log[max(-back, -len(self.grid.log))].command
         if command.HasField("once"):
             self.grid.apply(command)
 
     def agree(self, outcome: journal.Outcome, change: Any, *args: Any, now: bool = False) -> None:
-        """:param now: what is thrown away is not kept."""
+        """Apply `change` to the model, and check that its error code matches `outcome`.
+
+        :param now: whether removed files bypass the trash.
+        """
         self.model.due_ms = self.grid.now_ms + (0 if now else TRASH_MS)
         expected = wire.ERROR_CODE_UNSPECIFIED
         try:
@@ -141,7 +145,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: self.published)
     @rule(path=PATHS, data=st.data())
     def use_again(self, path: Names, data: st.DataObject) -> None:
-        """A chunk is named by one upload alone, also where both are in the same group."""
+        """Check that a second upload cannot reuse a chunk, even in the same batch."""
         used = data.draw(st.sampled_from(sorted(self.published)))
         again = self.grid.new_chunk()._replace(id=ChunkId(used))
         outcome = self.grid.put(text(path), again, self.grid.new_chunk(), replace=True)
@@ -174,7 +178,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: any(self.model.files()))
     @rule(data=st.data(), blocks=st.integers(1, BLOCKS - 1))
     def add_part(self, data: st.DataObject, blocks: int) -> None:
-        """Write a chunk anew from some block on; what is after it goes."""
+        """Rewrite a chunk from a given block onward, and drop the chunks after it."""
         files = [path for path, chunks in self.model.nodes.items() if chunks]
         path = data.draw(st.sampled_from(sorted(files)))
         chunks = self.model.nodes[path] or ()
@@ -199,7 +203,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: any(chunk.parts for one in self.model.files() for chunk in one))
     @rule(data=st.data())
     def make_whole(self, data: st.DataObject) -> None:
-        """Every version that has these parts has one chunk instead of them."""
+        """Merge the extents of a chunk in every version that has them."""
         in_parts = {
             (index, chunk)
             for chunks in self.model.contents()
@@ -230,7 +234,7 @@ class Comparison(RuleBasedStateMachine):
     @precondition(lambda self: self.model.files())
     @rule(data=st.data(), goal=PATHS)
     def join(self, data: st.DataObject, goal: Names) -> None:
-        """Also of a file with itself, and into one of them."""
+        """Concatenate files. A source may be repeated and may also be the target."""
         files = sorted(path for path, chunks in self.model.nodes.items() if chunks is not None)
         sources = data.draw(st.lists(st.sampled_from(files), min_size=2, max_size=3))
         whole = tuple(chunk for path in sources for chunk in self.model.nodes[path] or ())
@@ -244,7 +248,7 @@ class Comparison(RuleBasedStateMachine):
 
     @rule(elapsed_ms=st.sampled_from([0, TRASH_MS // 2, TRASH_MS]), limit=st.integers(1, 5))
     def purge(self, elapsed_ms: int, limit: int) -> None:
-        """All that is due, in steps; the trash that is not due stays whole."""
+        """Purge all due trash in steps, leaving the rest intact."""
         self.grid.now_ms += elapsed_ms
         while True:
             outcome = self.grid.purge(limit)
@@ -276,7 +280,7 @@ class Comparison(RuleBasedStateMachine):
 
     @invariant()
     def released_when_unnamed(self) -> None:
-        """A chunk is released exactly when no content names it."""
+        """Invariant: a chunk is released if and only if no version references it."""
         assert self.released == self.published - self.model.named()
         listed = self.grid.namespace.chunks_after(b"", 10_000)
         assert {record.chunk.id for record in listed} == self.model.named()
@@ -286,7 +290,7 @@ class Comparison(RuleBasedStateMachine):
 
 class ComparisonTests(unittest.SynchronousTestCase):
     def test_comparison(self) -> None:
-        """The namespace does what the model does, and releases what nobody names."""
+        """The namespace behaves like the model, and releases exactly the unreferenced chunks."""
         run_state_machine_as_test(
             Comparison,
             settings=settings(
@@ -296,7 +300,7 @@ class ComparisonTests(unittest.SynchronousTestCase):
 
 
 def busy_log() -> list[journal.Entry]:
-    """Some of everything, faults with it."""
+    """Return a log with many kinds of command, including some that fail."""
     grid = Driver()
     grid.make("/a/b", parents=True)
     one = grid.new_chunk()
@@ -317,7 +321,7 @@ def busy_log() -> list[journal.Entry]:
     grid.make("/two")
     grid.once(set_policy=wire.SetPolicy(path="/two", replication=2, quota_files=2))
     grid.put("/one", grid.new_chunk(), replication=0)
-    grid.rename("/one", "/two/one")  # its replication follows the folder's
+    grid.rename("/one", "/two/one")  # the file takes on the folder's replication
     grid.rename("/two/one", "/two/two")
     grid.make("/two/deep/er", parents=True)
     grid.put("/two/deep/er/f", replication=0)
@@ -357,7 +361,7 @@ def busy_log() -> list[journal.Entry]:
 
 class Determinism(unittest.SynchronousTestCase):
     def test_same_state(self) -> None:
-        """The same entries make the same database, in whatever groups they are applied."""
+        """The same entries produce the same database for any batch size."""
         log = busy_log()
         dumps = []
         for size in (1, 3, len(log)):
@@ -372,7 +376,7 @@ class Determinism(unittest.SynchronousTestCase):
         self.assertEqual(dumps[0], dumps[2])
 
     def test_applied_again(self) -> None:
-        """After a restart anywhere the whole log can be applied again (R8)."""
+        """Reapplying the whole log after a restart at any point is idempotent (R8)."""
         log = busy_log()
         whole = sqlite3.connect(":memory:")
         first = Namespace(whole)
@@ -393,7 +397,7 @@ class Determinism(unittest.SynchronousTestCase):
         whole.close()
 
     def test_rolled_back(self) -> None:
-        """A group that cannot be applied as a whole leaves nothing, and may be applied again."""
+        """A batch that fails is rolled back completely and can be applied again."""
         log = busy_log()
         database = sqlite3.connect(":memory:")
         namespace = Namespace(database)
@@ -409,7 +413,9 @@ class Determinism(unittest.SynchronousTestCase):
         database.close()
 
     def test_two_connections(self) -> None:
-        """On a file one connection applies while another reads what was committed."""
+        """With a database file, one connection applies entries while another reads committed
+        data.
+        """
         with tempfile.TemporaryDirectory() as folder:
             path = str(Path(folder) / "names.db")
             writer = sqlite3.connect(path)

@@ -1,4 +1,4 @@
-"""Tests for sessions: each change once, and leases in log time."""
+"""Tests for sessions: exactly-once changes, and leases measured in log time."""
 
 from __future__ import annotations
 
@@ -32,22 +32,22 @@ class Once(unittest.SynchronousTestCase):
     def assertFault(self, outcome: journal.Outcome, code: wire.ErrorCode.ValueType) -> None:
         self.assertEqual(outcome.fault.code, code, outcome)
 
-    def test_again(self) -> None:
-        """A change that comes again is not made again, and is answered as before (R10)."""
+    def test_retry(self) -> None:
+        """A retried change is not applied again, and returns the original result (R10)."""
         first = self.make("/a", 7)
         self.grid.remove("/a")
         self.assertEqual(self.make("/a", 7), first)
         self.assertEqual(self.grid.names(), [])
 
     def test_fault_again(self) -> None:
-        """A fault is an answer as well: it stays, though the change would work by now."""
+        """A retry returns the original error, even if the change would now succeed."""
         fault = self.make("/a/b", 7)
         self.assertFault(fault, wire.ERROR_CODE_NO_SUCH_PATH)
         self.make("/a", 8)
         self.assertEqual(self.make("/a/b", 7), fault)
 
     def test_publication_again(self) -> None:
-        """The answer that is repeated does not bring the chunks in again."""
+        """The result of a retried publication does not report its chunks as published again."""
         first = self.grid.put("/f", self.grid.new_chunk())
         command = self.grid.log[-1].command
         again = self.grid.apply(command)
@@ -55,7 +55,9 @@ class Once(unittest.SynchronousTestCase):
         self.assertEqual(list(again.published), [])
 
     def test_answered(self) -> None:
-        """An answer is kept until the client has it; later the change is not made anew."""
+        """A result is kept until the client acknowledges it. A later retry fails and is not
+        applied.
+        """
         self.make("/a", 1)
         self.make("/b", 2, answered_below=2)
         self.grid.remove("/a")
@@ -64,12 +66,14 @@ class Once(unittest.SynchronousTestCase):
         self.assertEqual(self.make("/b", 2).node.path, "/b")
 
     def test_answered_above_itself(self) -> None:
-        """A change cannot have been answered before it was made."""
+        """A change cannot acknowledge its own result."""
         first = self.make("/a", 5, answered_below=2**64 - 1)
         self.assertEqual(self.make("/a", 5), first)
 
     def test_bounded(self) -> None:
-        """A client that never takes its answers is refused before they pile up."""
+        """A client that never acknowledges results is rejected before they accumulate without
+        bound.
+        """
         outcome = self.make("/a", MAX_UNANSWERED + 1)
         self.assertFault(outcome, wire.ERROR_CODE_INVALID_REQUEST)
         outcome = self.make("/a", 2**64 - 1, answered_below=2**64 - 1)
@@ -78,7 +82,7 @@ class Once(unittest.SynchronousTestCase):
         self.assertEqual(self.grid.names(), ["/a"])
 
     def test_unknown_session(self) -> None:
-        """A change of a session that is not alive is never made (R10)."""
+        """A change is never applied if its session is not open (R10)."""
         for session in (self.grid.session + 1, 2**64 - 1):
             outcome = self.grid.once(session=session, make_folder=wire.MakeFolder(path="/a"))
             self.assertFault(outcome, wire.ERROR_CODE_OUTCOME_UNKNOWN)
@@ -87,7 +91,7 @@ class Once(unittest.SynchronousTestCase):
         self.assertEqual(self.grid.names(), [])
 
     def test_of_another_client(self) -> None:
-        """A session serves nobody but the client that opened it."""
+        """Only the client that opened a session can use it."""
         outcome = self.make("/a", 1, client="bob")
         self.assertFault(outcome, wire.ERROR_CODE_NOT_PERMITTED)
         self.assertEqual(self.make("/a", 1).node.path, "/a")
@@ -103,7 +107,9 @@ class Leases(unittest.SynchronousTestCase):
         return self.grid.does(expire_sessions=command).count
 
     def test_ids(self) -> None:
-        """Session ids carry the lineage, are never given out twice, and are known when dead."""
+        """Session ids include the lineage, are never reused, and are still recognized after the
+        session ends.
+        """
         second = self.grid.open_session()
         self.assertEqual(self.grid.session, 1 << 48 | 1)
         self.assertEqual(second, 1 << 48 | 2)
@@ -116,7 +122,9 @@ class Leases(unittest.SynchronousTestCase):
         self.assertEqual(self.grid.open_session(), 1 << 48 | 3)
 
     def test_expires(self) -> None:
-        """A session ends when its lease has run out in log time, and the log says so (R9)."""
+        """A session ends when its lease has expired in log time and the expiry has been logged
+        (R9).
+        """
         self.grid.now_ms = SESSION_LEASE_MS
         self.assertEqual(self.grid.namespace.sessions_due(SESSION_LEASE_MS), [])
         self.assertEqual(self.expire(), 0)
@@ -130,7 +138,7 @@ class Leases(unittest.SynchronousTestCase):
         self.assertEqual([line for line in self.grid.dump() if '"results"' in line], [])
 
     def test_renewed(self) -> None:
-        """A session that was renewed meanwhile is not ended, though the command says so."""
+        """An expiry command does not end a session that has been renewed in the meantime."""
         self.grid.now_ms = SESSION_LEASE_MS + 1
         keep = journal.KeepSessions(sessions=[self.grid.session, 2**64 - 1, 5])
         self.assertEqual(self.grid.does(keep_sessions=keep).count, 1)
@@ -138,7 +146,7 @@ class Leases(unittest.SynchronousTestCase):
         self.assertIsNotNone(self.grid.namespace.session(self.grid.session))
 
     def test_log_time_never_goes_back(self) -> None:
-        """An entry with an earlier log time does not turn the time back."""
+        """An entry with an earlier log time does not move log time backward."""
         self.grid.now_ms = 100
         self.grid.open_session()
         self.grid.now_ms = 50
@@ -148,7 +156,9 @@ class Leases(unittest.SynchronousTestCase):
         self.assertEqual(found.renewed_ms, 100)
 
     def test_ended_by_another(self) -> None:
-        """Whoever ends the sessions of others gets his answer, however many sessions there are."""
+        """A command that ends other clients' sessions keeps its own result, however many sessions
+        exist.
+        """
         self.patch(sessions, "MAX_KNOWN", 0)
         other = self.grid.open_session("bob")
         self.grid.does(raise_level=journal.RaiseLevel(level=LATEST))
@@ -159,7 +169,9 @@ class Leases(unittest.SynchronousTestCase):
         self.assertIsNone(self.grid.namespace.session(other))
 
     def test_collected_chunks_are_forgotten(self) -> None:
-        """What is remembered of collected chunks goes with the session that made them (R14)."""
+        """The tombstones of collected chunks are dropped when the session that wrote the chunks
+        ends (R14).
+        """
         one = self.grid.new_chunk()
         self.grid.put("/f", one)
         self.grid.remove("/f", now=True)
@@ -174,7 +186,7 @@ class Leases(unittest.SynchronousTestCase):
         self.assertEqual(self.grid.does(keep_sessions=keep).count, 1)
 
     def test_uploads_ended(self) -> None:
-        """What a client said to publish no more is refused, and known to be nobody's, for good."""
+        """Once a client declares uploads ended, their ids can never be published."""
         early, late = self.grid.new_chunk(), self.grid.new_chunk()
         ended, opened = self.grid.new_id(), self.grid.new_id()
         self.end_below(number_of(opened))
@@ -189,8 +201,9 @@ class Leases(unittest.SynchronousTestCase):
         self.assertEqual(went_on.node.size, CHUNK_BYTES)
 
     def test_uploads_ended_in_part(self) -> None:
-        """What was staged of an upload that has ended is dropped, that of a later one stays; and
-        nothing is remembered any more of collected chunks that it could have named again."""
+        """Ending an upload drops its staged chunks but not those of later uploads. It also drops
+        the tombstones of collected chunks that the upload could have reused.
+        """
         kept = []
         for chunk in (self.grid.new_chunk(), self.grid.new_chunk()):
             kept.append(self.grid.new_id())
@@ -210,14 +223,15 @@ class Leases(unittest.SynchronousTestCase):
         self.assertNotIn('INTO "staged"', "".join(self.grid.dump()))
 
     def test_ends_itself(self) -> None:
-        """A change that ends the session in which it is made is applied like others: no head could
-        go on, nor start, if it were not."""
+        """A change that ends its own session is applied normally; if it failed, no head could
+        continue or start.
+        """
         self.grid.does(raise_level=journal.RaiseLevel(level=LATEST))
         self.assertEqual(self.grid.once(revoke=Revoke(name="ann")).count, 1)
         self.assertIsNone(self.grid.namespace.session(self.grid.session))
 
     def test_collected_after_the_session(self) -> None:
-        """Chunks of a session that has ended are forgotten when they are collected."""
+        """A chunk of an ended session leaves no tombstone when it is collected."""
         one = self.grid.new_chunk()
         self.grid.put("/f", one)
         self.grid.remove("/f", now=True)

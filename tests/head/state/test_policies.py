@@ -1,4 +1,4 @@
-"""Tests for policies and quotas of folders: set, inherited, kept, and followed by files."""
+"""Tests for folder policies and quotas: setting, inheritance, enforcement and effect on files."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class PolicyCase(NamespaceTestCase):
         return self.grid.does(apply_policies=work, replication=DEFAULT_REPLICATION)
 
     def apply_all(self) -> int:
-        """How many contents were changed."""
+        """Apply all pending policy changes, and return the number of file versions changed."""
         changed = 0
         while self.grid.namespace.policies_to_apply():
             changed += len(self.apply().resized)
@@ -39,8 +39,8 @@ class PolicyCase(NamespaceTestCase):
 
 
 class Inheriting(PolicyCase):
-    def test_nearest_says(self) -> None:
-        """A value is that of the nearest folder above that sets it, each value for itself."""
+    def test_nearest_folder_wins(self) -> None:
+        """Each policy value is inherited separately from the nearest folder that sets it."""
         self.set("/a", replication=2, trash_seconds=5)
         self.set("/a/b", spread=wire.SPREAD_HOST, trash_seconds=0)
         of = self.grid.namespace.policy_of
@@ -51,7 +51,7 @@ class Inheriting(PolicyCase):
         self.assertEqual(of("/a/b/not/made/yet/f"), there)
 
     def test_unset(self) -> None:
-        """What a folder unsets those above say again; one that says nothing is not listed."""
+        """An unset value is inherited again, and a folder that sets no values is not listed."""
         self.set("/a", replication=2)
         self.set("/a/b", replication=4, trash_seconds=9)
         self.set("/a/b", unset=("replication",))
@@ -63,7 +63,7 @@ class Inheriting(PolicyCase):
         self.assertEqual([one.path for one in listed], ["/a"])
 
     def test_refused(self) -> None:
-        """Policies are of folders that exist, and have values that make sense."""
+        """A policy requires an existing folder and valid values."""
         self.put("/f")
         self.refused(self.set("/f", replication=2), NotAFolder, "/f")
         self.refused(self.set("/none", replication=2), NoSuchPath, "/none")
@@ -74,7 +74,9 @@ class Inheriting(PolicyCase):
         self.refused(self.set("/a", unset=("colour",)), InvalidRequest)
 
     def test_goes_with_the_folder(self) -> None:
-        """A policy moves with its folder, into the trash and back; it ends with the folder."""
+        """A policy stays with its folder through rename, trash and restore, and is purged with
+        it.
+        """
         self.set("/a/b", replication=2)
         self.grid.rename("/a/b", "/z")
         self.assertEqual(self.grid.namespace.policy_of("/z/f").replication, 2)
@@ -89,7 +91,9 @@ class Inheriting(PolicyCase):
 
 class Trash(PolicyCase):
     def test_time_by_folder(self) -> None:
-        """What is removed or replaced stays in the trash for as long as its folder says."""
+        """Removed and replaced files stay in the trash for the time that their folder's policy
+        sets.
+        """
         self.set("/a", trash_seconds=7)
         self.set("/a/b", trash_seconds=0)
         for path in ("/f", "/a/f", "/a/b/f"):
@@ -106,7 +110,7 @@ class Trash(PolicyCase):
 
 class Replication(PolicyCase):
     def test_new_files(self) -> None:
-        """A new file has what its writer asked for, or what its folder says, or the default."""
+        """A new file gets the requested replication, or else the folder's, or else the default."""
         self.set("/a", replication=2)
         self.put("/f")
         self.put("/a/f")
@@ -114,7 +118,9 @@ class Replication(PolicyCase):
         self.assertEqual([self.replication(path) for path in ("/f", "/a/f", "/a/g")], [3, 2, 5])
 
     def test_existing_files(self) -> None:
-        """Files that exist follow a change, and its end; those that were asked for do not."""
+        """Existing files follow a policy when it is set or unset, unless their replication was
+        explicit.
+        """
         self.put("/a/f")
         self.put("/a/b/c/f")
         self.put("/a/asked", replication=5)
@@ -128,7 +134,7 @@ class Replication(PolicyCase):
         self.assertEqual([self.replication(path) for path in paths], [3, 3, 5, 3])
 
     def test_nearer_policy_holds(self) -> None:
-        """A change further up does not touch what a nearer folder says."""
+        """A policy change on an ancestor does not override a nearer folder's policy."""
         self.set("/a/b", replication=4)
         self.put("/a/b/c/f")
         self.set("/a", replication=2)
@@ -136,7 +142,9 @@ class Replication(PolicyCase):
         self.assertEqual(self.replication("/a/b/c/f"), 4)
 
     def test_in_steps(self) -> None:
-        """However small the steps, and whatever is moved between them, all follow in the end."""
+        """All files eventually follow their policy, even with small steps and renames between
+        steps.
+        """
         for number in range(5):
             self.put(f"/a/f{number}")
             self.put(f"/a/b/c/f{number}")
@@ -155,7 +163,9 @@ class Replication(PolicyCase):
                 self.assertEqual(self.replication(f"/elsewhere/c/f{number}"), 3)
 
     def test_moved_file(self) -> None:
-        """A file that is moved follows its new folder at once, and the change is told."""
+        """A moved file takes on its new folder's replication at once, and the outcome reports the
+        change.
+        """
         self.put("/f")
         content_id = self.grid.namespace.stat("/f").content_id
         self.set("/a", replication=2)
@@ -164,8 +174,9 @@ class Replication(PolicyCase):
         self.assertEqual(self.replication("/a/f"), 2)
 
     def test_moved_before_it_followed(self) -> None:
-        """What is moved while it has not followed yet follows as well, from folder to folder with
-        the same policy, and where the last policy has gone."""
+        """A file moved before a policy change reached it is still updated, even between folders
+        with the same policy or after the last policy is unset.
+        """
         self.put("/a/f")
         self.put("/a/b/g")
         self.grid.make("/z")
@@ -184,8 +195,9 @@ class Replication(PolicyCase):
         self.assertEqual([self.replication(path) for path in ("/f", "/b/g")], [3, 3])
 
     def test_restored(self) -> None:
-        """What comes back from the trash follows the folder that it comes to, whatever held where
-        it was, then or now."""
+        """A restored file follows the policy of its destination, not any past or present policy of
+        its origin.
+        """
         self.set("/a", replication=2)
         self.put("/a/f")
         self.put("/a/g")
@@ -203,8 +215,8 @@ class Replication(PolicyCase):
         paths = ("/f", "/z/b/h", "/a/g")
         self.assertEqual([self.replication(path) for path in paths], [3, 3, 3])
 
-    def test_thrown_away_again(self) -> None:
-        """What is in the trash when its turn comes keeps the replicas that it has."""
+    def test_trashed_again(self) -> None:
+        """A file that is in the trash when a policy is applied keeps its replication."""
         self.set("/a", replication=4)
         self.put("/a/b/f")
         content_id = self.grid.namespace.stat("/a/b/f").content_id
@@ -220,7 +232,7 @@ class Replication(PolicyCase):
         self.assertEqual(self.replication("/a/b/f"), 4)
 
     def test_restored_and_moved(self) -> None:
-        """What is moved out of a folder that came back, and was not looked through yet, follows."""
+        """A file moved out of a restored folder before that folder was scanned is still updated."""
         self.set("/a", replication=2)
         self.put("/a/b/c/f")
         self.grid.remove("/a/b", recursive=True)
@@ -228,7 +240,7 @@ class Replication(PolicyCase):
         self.apply_all()
         self.set("/a", trash_seconds=9)
         self.set("/a", unset=("trash_seconds",))
-        self.grid.rename("/a", "/z")  # nobody says anything any more
+        self.grid.rename("/a", "/z")  # no policy is set any more
         (thrown,) = self.grid.namespace.list_trash(0, 9)
         self.grid.once(restore_trash=wire.RestoreTrash(trash_id=thrown.id, target="/b"))
         self.grid.rename("/b/c/f", "/f")
@@ -236,7 +248,7 @@ class Replication(PolicyCase):
         self.assertEqual(self.replication("/f"), 3)
 
     def test_appended(self) -> None:
-        """An append keeps what the first writer asked for."""
+        """An append keeps the replication that the first writer requested."""
         for path, asked in (("/a/f", 0), ("/a/g", 5)):
             node = self.put(path, replication=asked).node
             self.put(path, base_version=node.version)
@@ -245,7 +257,7 @@ class Replication(PolicyCase):
 
 class Quotas(PolicyCase):
     def test_files(self) -> None:
-        """A file too many is refused, at any depth, and nothing has changed."""
+        """A file that exceeds the file quota is rejected at any depth, and nothing is changed."""
         self.set("/a", quota_files=2)
         self.put("/a/f")
         self.put("/a/b/f")
@@ -257,7 +269,9 @@ class Quotas(PolicyCase):
         self.assertEqual(self.put("/a/b/c/f").WhichOneof("result"), "node")
 
     def test_bytes(self) -> None:
-        """Bytes are counted with what is replaced taken off; a smaller version always fits."""
+        """The byte quota discounts the version being replaced, and a smaller version always
+        fits.
+        """
         self.put("/a/f", chunks=4)
         self.set("/a", quota_bytes=3 * CHUNK_BYTES)
         self.refused(self.put("/a/g"), NoSpace, "/a")
@@ -269,7 +283,9 @@ class Quotas(PolicyCase):
         self.assertEqual((listed.files, listed.bytes), (2, 3 * CHUNK_BYTES))
 
     def test_nested(self) -> None:
-        """All quotas above have to be kept; the error names the one that is not."""
+        """The quotas of all ancestors apply, and the error names the folder whose quota is
+        exceeded.
+        """
         self.set("/a", quota_files=5)
         self.set("/a/b", quota_files=1)
         self.put("/a/b/f")
@@ -279,7 +295,9 @@ class Quotas(PolicyCase):
         self.refused(self.put("/a/b/g"), NoSpace, "/a")
 
     def test_moves(self) -> None:
-        """What is moved or restored counts where it comes to; within a quota it moves freely."""
+        """Moved and restored files count against the destination's quota; moves within a quota
+        always succeed.
+        """
         self.grid.make("/d")
         self.put("/d/f", chunks=2)
         self.put("/d/g", chunks=2)
@@ -295,7 +313,7 @@ class Quotas(PolicyCase):
         self.assertEqual([one.id for one in self.grid.namespace.list_trash(0, 9)], [thrown.id])
 
     def test_full_quota_can_be_emptied(self) -> None:
-        """Above a quota everything can be removed and moved away (R22)."""
+        """Files can be removed from, or moved out of, a folder that is over its quota (R22)."""
         self.put("/a/f")
         self.put("/a/g")
         self.set("/a", quota_files=0, quota_bytes=0)

@@ -1,4 +1,4 @@
-"""Redundancy schemes and their integer encoding."""
+"""Tests for redundancy schemes and their integer encoding."""
 
 from twisted.trial.unittest import SynchronousTestCase
 

@@ -1,4 +1,4 @@
-"""Many rows in one statement."""
+"""Tests for reading and writing many rows in one SQL statement."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from filegrid.head.state.rows import MAX_ROWS, read_rows, write_rows
 
 class Rows(unittest.SynchronousTestCase):
     def test_any_number(self) -> None:
-        """However many rows there are, each is written once and found by its key."""
+        """For any number of rows, each is written once and can be found by its key."""
         for count in (0, 1, 2, 3, MAX_ROWS - 1, MAX_ROWS, MAX_ROWS + 1, 3 * MAX_ROWS + 37):
             database = sqlite3.connect(":memory:")
             database.execute("CREATE TABLE pairs (key INTEGER PRIMARY KEY, value TEXT)")

@@ -1,4 +1,4 @@
-"""The secrets and the period of tickets, as commands of the log change them."""
+"""Tests for the log commands that change ticket secrets and periods."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ class TicketKeys(NamespaceTestCase):
         return TicketKeyring.from_wire(self.grid.namespace.ticket_keys()[0])
 
     def test_periods(self) -> None:
-        """Each begins at its log time; of the secrets the last three are kept."""
+        """Each period starts at the log time of its command, and the last three secrets are
+        kept.
+        """
         self.assertFalse(self.keys)
         for number in range(1, 5):
             self.grid.now_ms += 1000
@@ -33,8 +35,10 @@ class TicketKeys(NamespaceTestCase):
         secrets = tuple(bytes([number]) * 32 for number in (2, 3, 4))
         self.assertEqual(self.keys, TicketKeyring(period=5, newest=4, secrets=secrets))
 
-    def test_right_taken_away(self) -> None:
-        """No ticket of before serves in the next period then; giving rights ends none."""
+    def test_permission_revoked(self) -> None:
+        """Revoking a permission invalidates earlier tickets from the next period on; granting one
+        does not.
+        """
         self.begin(bytes(32))
         ticket = self.keys.maker("ann")(b"chunk")
         for right in (wire.RIGHT_READ, wire.RIGHT_CHANGE):
