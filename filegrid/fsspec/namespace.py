@@ -85,10 +85,11 @@ class NamespaceOperations(AbstractFileSystem):  # type: ignore[misc]  # fsspec h
         path: Any,
         recursive: bool = False,
         maxdepth: int | None = None,
+        assume_literal: bool = False,
         **kwargs: Any,
     ) -> list[str]:
         """Expand patterns and, if `recursive`, folders. An existing path is never a pattern."""
-        return expand(self, path, recursive, maxdepth)
+        return expand(self, path, recursive, maxdepth, literal=assume_literal)
 
     def walk(
         self,

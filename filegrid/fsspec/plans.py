@@ -26,10 +26,18 @@ def is_pattern(fs: AbstractFileSystem, path: str) -> bool:
     return has_magic(path) and not fs.exists(path)
 
 
-def expand(fs: AbstractFileSystem, paths: Any, recursive: bool, maxdepth: int | None) -> list[str]:
+def expand(
+    fs: AbstractFileSystem,
+    paths: Any,
+    recursive: bool,
+    maxdepth: int | None,
+    *,
+    literal: bool = False,
+) -> list[str]:
     """Return the sorted paths that one or more paths or patterns stand for.
 
     :param recursive: include the contents of folders, and omit paths that do not exist.
+    :param literal: treat no path as a pattern.
     :raises NoSuchPath: if the result would be empty.
     """
     if maxdepth is not None and maxdepth < 1:
@@ -37,7 +45,7 @@ def expand(fs: AbstractFileSystem, paths: Any, recursive: bool, maxdepth: int | 
     names = [fs._strip_protocol(one) for one in (paths if is_list(paths) else [paths])]
     found: set[str] = set()
     for name in names:
-        if is_pattern(fs, name):
+        if not literal and is_pattern(fs, name):
             matches = fs.glob(name, maxdepth=maxdepth, detail=True)
             found.update(matches)
             folders = [path for path, info in matches.items() if info["type"] == "directory"]

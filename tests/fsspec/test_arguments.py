@@ -84,6 +84,7 @@ class Arguments(FileSystemCase):
         (self.local / "r1").touch()
         fs.put(self.local / "r[1]", "/put")
         self.assertEqual((fs.cat("/copied"), fs.cat("/put")), (b"meant", b"meant"))
+        self.assertEqual(fs.expand_path("/d1/r*", assume_literal=True), ["/d1/r*"])
         fs.copy("/d[1]", "/e", recursive=True)
         self.assertEqual(fs.find("/e"), ["/e/r1", "/e/r[1]"])
         fs.rm("/e/r[0-9]")
