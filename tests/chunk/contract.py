@@ -1,4 +1,4 @@
-"""What the chunk store promises on every disk, for large chunks and for small ones."""
+"""Contract tests for the chunk store, run on each kind of disk for large and small chunks."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from filegrid.runtime import Disk
 
 FOLDER = "/data"
 NONE_SMALL = -1
-"""So that every chunk, however short, gets a file of its own."""
+"""A `small_bytes` value that gives every chunk its own file."""
 
 ORIGIN = chunk_pb2.ChunkOrigin(content_id=bytes(16), path="/a/file", index=3)
 LENGTHS = (0, 1, 4096, BLOCK_BYTES, BLOCK_BYTES + 1, 300_000)
@@ -40,13 +40,13 @@ def put(store: Store, number: int, data: bytes, expected: Digest | None = None) 
 
 
 class StoreContract(SynchronousTestCase):
-    """What the store does on every disk."""
+    """Tests that the store must pass on every kind of disk."""
 
     disk: Disk
     folder: str
     small_bytes: int
     chunk_file: str
-    """Where chunk 0xAB lies."""
+    """The file that holds chunk 0xAB."""
 
     def load(self) -> tuple[Store, list[Chunk]]:
         store = Store(
@@ -55,7 +55,7 @@ class StoreContract(SynchronousTestCase):
         return store, store.load()
 
     def test_write_and_read(self) -> None:
-        """Chunks of any length come back, whole and in part, also to the next run."""
+        """Chunks of any length can be read whole and by range after a restart."""
         store, _ = self.load()
         chunks = [put(store, number, content(n)) for number, n in enumerate(LENGTHS, 1)]
         store, found = self.load()
@@ -72,7 +72,7 @@ class StoreContract(SynchronousTestCase):
             self.assertEqual(blake3(digests).digest(), chunk.digest)
 
     def test_describes_itself(self) -> None:
-        """A chunk on disk tells its grid, its digest and where it came from."""
+        """A stored chunk's header records its grid, digest and origin."""
         store, _ = self.load()
         chunk = put(store, 1, b"abc")
         header = store.header(chunk.id)
@@ -80,7 +80,7 @@ class StoreContract(SynchronousTestCase):
         self.assertEqual(Chunk.from_wire(header.chunk), chunk)
 
     def test_located(self) -> None:
-        """The bytes lie where the store says."""
+        """`locate` returns the file and offset of the chunk's data."""
         store, _ = self.load()
         chunk = put(store, 0xAB, b"abc")
         path, offset = store.locate(chunk.id)
@@ -89,7 +89,7 @@ class StoreContract(SynchronousTestCase):
             self.assertEqual(file.pread(3, offset), b"abc")
 
     def test_expected_digest(self) -> None:
-        """A chunk whose bytes are not what the sender hashed is not kept."""
+        """A chunk that does not match the sender's digest is not stored."""
         store, _ = self.load()
         chunk = put(store, 1, b"abc")
         self.assertEqual(put(store, 2, b"abc", chunk.digest).digest, chunk.digest)
@@ -97,7 +97,7 @@ class StoreContract(SynchronousTestCase):
         self.assertEqual(len(self.load()[1]), 2)
 
     def test_new_id_for_every_try(self) -> None:
-        """An id that is being written or sealed is refused; a discarded one may be used again."""
+        """An id that is being written or is sealed is rejected; a discarded id can be reused."""
         store, _ = self.load()
         writer = store.begin(chunk_id(1), ORIGIN, 10)
         self.assertRaises(InvalidRequest, store.begin, chunk_id(1), ORIGIN, 10)
@@ -106,7 +106,7 @@ class StoreContract(SynchronousTestCase):
         self.assertRaises(InvalidRequest, store.begin, chunk_id(1), ORIGIN, 10)
 
     def test_too_long(self) -> None:
-        """A chunk longer than announced is dropped, and its writer has ended."""
+        """Writing more than the announced length discards the chunk and closes its writer."""
         store, _ = self.load()
         writer = store.begin(chunk_id(1), ORIGIN, 10)
         writer.write([b"12345"])
@@ -117,7 +117,7 @@ class StoreContract(SynchronousTestCase):
         self.assertEqual(self.disk.names(f"{self.folder}/tmp"), [])
 
     def test_remove(self) -> None:
-        """A removed chunk is gone, twice too; who reads it reads on."""
+        """Removal is idempotent, and an open reader can still read the chunk."""
         store, _ = self.load()
         chunk = put(store, 1, b"abc")
         with closing(store.open_reader(chunk)) as reader:
@@ -129,7 +129,7 @@ class StoreContract(SynchronousTestCase):
         self.assertEqual(self.load()[1], [])
 
     def test_quarantine(self) -> None:
-        """A replica in quarantine is kept aside, and good ones may follow it under its id."""
+        """A quarantined replica is moved aside, and its id can be stored again."""
         store, _ = self.load()
         for data in (b"abc", b"abcd", b"abcde"):
             chunk = put(store, 1, data)
@@ -141,8 +141,8 @@ class StoreContract(SynchronousTestCase):
         self.assertEqual(self.disk.names(f"{self.folder}/quarantine"), kept)
         self.assertEqual(self.load()[1], [])
 
-    def test_another_chunk(self) -> None:
-        """A chunk of the same id and another digest is not what was asked for (R15)."""
+    def test_same_id_other_digest(self) -> None:
+        """A chunk with the requested id but a different digest raises IntegrityError (R15)."""
         store, _ = self.load()
         put(store, 1, b"abc")
         other = Chunk(id=chunk_id(1), length=3, digest=Digest(bytes(32)))

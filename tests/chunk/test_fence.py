@@ -1,4 +1,4 @@
-"""The fence lets no head pass that no longer leads."""
+"""Tests for the fence, which rejects commands from former leaders."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from filegrid.storage.disk import read_file, replace_file
 
 
 class FenceTests(SynchronousTestCase):
-    """What it admits, and what it remembers."""
+    """Tests for the admission and persistence of epochs."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
@@ -37,15 +37,15 @@ class FenceTests(SynchronousTestCase):
         return admitted
 
     def test_only_upwards(self) -> None:
-        """A higher order has to be stored, an equal one passes, a lower one is refused."""
+        """A higher epoch must be stored, an equal one is accepted, and a lower one is rejected."""
         self.assertTrue(self.obey(1, 5))
         self.assertFalse(self.fence.admit(1, Epoch(5)))
         self.assertRaises(StaleEpoch, self.fence.admit, 1, Epoch(4))
-        self.assertTrue(self.obey(2, 1))  # a lineage counts before its epochs
+        self.assertTrue(self.obey(2, 1))  # the lineage takes precedence over the epoch
         self.assertRaises(StaleEpoch, self.fence.admit, 1, Epoch(9))
 
     def test_survives_any_crash(self) -> None:
-        """What was stored is refused to older heads after a crash too."""
+        """A stored fence still rejects older epochs after a crash."""
         for epoch in range(1, 20):
             self.obey(1, epoch)
             self.disk.crash()
@@ -54,7 +54,7 @@ class FenceTests(SynchronousTestCase):
             self.assertRaises(StaleEpoch, self.fence.admit, 1, Epoch(epoch - 1))
 
     def test_crash_while_storing(self) -> None:
-        """A crash while it is stored leaves the old fence or the new one, also on a full disk."""
+        """A crash during a store leaves the old fence or the new one, even on a full disk."""
         for operations, seed, is_full in product(range(12), range(10), (False, True)):
             self.disk = SimulatedDisk(random.Random(seed))
             self.disk.make_folders("/d")
@@ -75,7 +75,7 @@ class FenceTests(SynchronousTestCase):
         self.assertEqual(allowed, {2})
 
     def test_failed_store(self) -> None:
-        """Where storing failed, the next order has to be stored again."""
+        """After a failed store, the next command at that epoch triggers another store."""
         self.disk.fail_next("datasync", errno.EIO)
         self.assertTrue(self.fence.admit(1, Epoch(1)))
         self.assertRaises(DiskFailed, self.fence.store)
@@ -83,7 +83,7 @@ class FenceTests(SynchronousTestCase):
         self.assertFalse(self.fence.admit(1, Epoch(1)))
 
     def test_damage(self) -> None:
-        """A damaged fence is refused with what to do, whichever byte it is."""
+        """Corruption of any byte of the fence file raises an error that suggests a fix."""
         self.obey(1, 1)
         for offset in range(len(read_file(self.disk, "/d/fence"))):
             self.disk.flip_bits("/d/fence", offset)
@@ -94,7 +94,7 @@ class FenceTests(SynchronousTestCase):
         self.assertRaises(IntegrityError, self.load)
 
     def test_newer_version(self) -> None:
-        """A fence of a newer release is refused by its version."""
+        """A fence file in a newer format raises UnsupportedVersion."""
         with mock.patch.object(fence_module, "_FORMAT_VERSION", 2):
             self.obey(1, 1)
         self.assertIn("format 2", str(self.assertRaises(UnsupportedVersion, self.load)))

@@ -1,4 +1,4 @@
-"""The file of a chunk."""
+"""Tests for the chunk file format."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class FormatTests(SynchronousTestCase):
     """Header pages and offsets."""
 
     def test_round_trip(self) -> None:
-        """A header is read as it was written, with the longest path too."""
+        """A header survives encoding and decoding, even with the longest path."""
         for path in ("", "/a", "/" + "é" * ((MAX_PATH_BYTES - 1) // 2)):
             page = encode_header(header(path))
             self.assertEqual(len(page), HEADER_BYTES)
@@ -49,7 +49,7 @@ class FormatTests(SynchronousTestCase):
         self.assertRaises(InvalidRequest, encode_header, header("/" * HEADER_BYTES))
 
     def test_every_flipped_bit(self) -> None:
-        """A page with any byte changed, or of another length, is damaged."""
+        """A header page with a changed byte or the wrong length raises IntegrityError."""
         page = encode_header(header())
         for offset in [*range(200), 4096, HEADER_BYTES - 1]:
             damaged = bytearray(page)
@@ -59,19 +59,19 @@ class FormatTests(SynchronousTestCase):
             self.assertRaises(IntegrityError, decode_header, damaged_page, "chunk")
 
     def test_newer_version(self) -> None:
-        """A page of a newer release is refused by its version, not called damaged."""
+        """A header in a newer format raises UnsupportedVersion, not IntegrityError."""
         with mock.patch.object(chunk_format, "FORMAT_VERSION", 2):
             page = encode_header(header())
         refused = self.assertRaises(UnsupportedVersion, decode_header, page, "chunk")
         self.assertIn("format 2", str(refused))
 
     def test_first_version(self) -> None:
-        """A page as the first release wrote it is still read."""
+        """A header written by the first release can still be read."""
         page = bytes.fromhex(PAGE_OF_VERSION_1).ljust(HEADER_BYTES, b"\0")
         self.assertEqual(decode_header(page, "chunk"), header())
 
     def test_offsets(self) -> None:
-        """The digests lie page-aligned behind the bytes, 32 bytes for each block."""
+        """The digests follow the data at a page boundary, with 32 bytes per block."""
         self.assertEqual(digests_offset(0), HEADER_BYTES)
         self.assertEqual(digests_offset(1), HEADER_BYTES + 4096)
         self.assertEqual(digests_offset(4096), HEADER_BYTES + 4096)

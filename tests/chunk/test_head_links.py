@@ -17,7 +17,7 @@ from tests.head.manual_threads import runtime_of
 
 
 class Head:
-    """A link to one."""
+    """A fake link to a head."""
 
     reads: Deferred[None]
 
@@ -53,7 +53,7 @@ class Telling(unittest.SynchronousTestCase):
     def counts(self) -> list[int]:
         return [len(one.added) for one in self.head.told]
 
-    def test_follower_hears_of_many_at_once(self) -> None:
+    def test_changes_are_batched_for_follower(self) -> None:
         self.telling.add(came(0, 3))
         self.clock.advance(FOLLOWER_SECONDS / 2)
         self.telling.add(came(3, 4))
@@ -61,7 +61,7 @@ class Telling(unittest.SynchronousTestCase):
         self.clock.advance(FOLLOWER_SECONDS / 2)
         self.assertEqual(self.counts(), [7])
 
-    def test_leader_hears_at_once(self) -> None:
+    def test_changes_are_sent_to_leader_immediately(self) -> None:
         self.telling.add(came(0, 3))
         self.telling.leads = True
         self.telling.reschedule()
@@ -73,7 +73,7 @@ class Telling(unittest.SynchronousTestCase):
         self.assertEqual(self.counts(), [3, 2])
 
     def test_slow_head(self) -> None:
-        """Nothing more is sent to one that reads nothing."""
+        """Changes are held back until the head has read the previous message."""
         self.telling.leads = self.head.is_slow = True
         self.telling.add(came(0, 1))
         self.clock.advance(0)
@@ -86,7 +86,9 @@ class Telling(unittest.SynchronousTestCase):
         self.assertEqual(self.counts(), [1, 2])
 
     def test_more_than_one_message(self) -> None:
-        """What does not fit follows without a pause: else more would wait than is ever told."""
+        """A backlog larger than one message is sent without delay, so that it cannot keep
+        growing.
+        """
         for number in range(5):
             self.telling.add(came(number * MAX_CHANGES, MAX_CHANGES))
         self.clock.advance(FOLLOWER_SECONDS)

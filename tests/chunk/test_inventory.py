@@ -1,4 +1,4 @@
-"""The inventory: order, pages, and what listeners hear."""
+"""Tests for the inventory's ordering, paging and change notifications."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ def chunk(number: int) -> Chunk:
 class Pages(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(st.lists(st.tuples(st.booleans(), st.integers(0, 30)), max_size=80), st.integers(1, 7))
-    def test_pages_are_the_whole(self, changes: list[tuple[bool, int]], limit: int) -> None:
-        """After any changes, all pages together are what is held, each chunk once and in order."""
+    def test_pages_cover_inventory(self, changes: list[tuple[bool, int]], limit: int) -> None:
+        """After any changes, the pages list every chunk exactly once and in order."""
         inventory, model = Inventory([]), set[int]()
         for add, number in changes:
             if add:
@@ -39,8 +39,8 @@ class Pages(SynchronousTestCase):
 
 
 class Listening(SynchronousTestCase):
-    def test_each_change_is_told_once(self) -> None:
-        """Coming, going and damage are told as they happen; what changes nothing is not."""
+    def test_each_change_is_reported_once(self) -> None:
+        """Listeners are notified of additions, removals and damage, but not of no-ops."""
         told: list[Changes] = []
         inventory = Inventory([chunk(1)])
         stop = inventory.listen(told.append)

@@ -1,4 +1,4 @@
-"""Files kept open for the next short read: bounded, and closed as soon as their chunk has gone."""
+"""Tests for the bounded cache of open chunk files that serves short reads."""
 
 from __future__ import annotations
 
@@ -31,26 +31,26 @@ class Keeping(SynchronousTestCase):
         self.open_files = OpenFiles(self.clock, self.inventory)
 
     def keep(self, chunk: Chunk) -> mock.Mock:
-        """The file of a reader that is kept."""
+        """Cache a reader for `chunk`, and return its mock file."""
         file = mock.Mock(["close"])
         self.open_files.keep(ChunkReader(file, chunk, 0, 0))
         return file
 
     def test_leaves_the_inventory(self) -> None:
-        """What is removed or found damaged is closed at once, and not opened for who comes late."""
+        """The file of a removed or damaged chunk is closed immediately and not cached again."""
         removed, damaged, stays = map(self.keep, self.chunks[:3])
         self.inventory.remove(self.chunks[0].id)
         self.inventory.condemn(self.chunks[1].id)
         for file in (removed, damaged):
             file.close.assert_called_once()
         stays.close.assert_not_called()
-        self.inventory.add(chunk(0))  # another under the same id
+        self.inventory.add(chunk(0))  # a different replica with the same id
         self.keep(self.chunks[0]).close.assert_called_once()
         self.assertIsNone(self.open_files.get(self.chunks[0].id))
         self.assertEqual(len(self.open_files), 1)
 
     def test_bounded(self) -> None:
-        """The one that was not read for longest makes room."""
+        """The least recently used file is evicted."""
         files = [self.keep(one) for one in self.chunks[:MAX_OPEN]]
         self.open_files.get(self.chunks[0].id)
         self.keep(self.chunks[MAX_OPEN])
@@ -58,13 +58,13 @@ class Keeping(SynchronousTestCase):
         self.assertEqual([file.close.called for file in files[:3]], [False, True, False])
 
     def test_opened_again(self) -> None:
-        """The newer file of a chunk is kept: in the older one it may not be any more."""
+        """A chunk's newer file replaces the older one, since the chunk may have moved."""
         older, newer = self.keep(self.chunks[0]), self.keep(self.chunks[0])
         self.assertEqual((older.close.called, newer.close.called), (True, False))
         self.assertEqual(len(self.open_files), 1)
 
     def test_idle(self) -> None:
-        """What nobody reads is closed, what is read stays; in the end no timer is left."""
+        """Idle files are closed, files in use stay open, and an empty cache has no timer."""
         self.keep(self.chunks[0])
         self.keep(self.chunks[1])
         for _ in range(4):
@@ -75,7 +75,7 @@ class Keeping(SynchronousTestCase):
         self.assertEqual((len(self.open_files), self.clock.getDelayedCalls()), (0, []))
 
     def test_closed(self) -> None:
-        """After the end nothing stays open, also what comes late."""
+        """Closing the cache closes its files and any that are added later."""
         first = self.keep(self.chunks[0])
         self.open_files.close()
         late = self.keep(self.chunks[1])
@@ -84,7 +84,7 @@ class Keeping(SynchronousTestCase):
 
 
 class Reading(GridCase):
-    """Through a whole grid, whose clients are on other machines."""
+    """Tests of the cache in a whole grid with remote clients."""
 
     chunk_servers = 3
     settings = {"trash_seconds": 0, "collection_grace_seconds": 0}
@@ -104,7 +104,7 @@ class Reading(GridCase):
         self.file: Content = self.run_(self.client.open_read("/f"))
 
     def reads(self, times: int = 12) -> int:
-        """How many files the servers opened for as many reads of blocks."""
+        """Read `times` blocks, and return the number of files that the servers opened."""
         self.opened.clear()
         for number in range(times):
             offset = number * BLOCK_BYTES % CHUNK
@@ -117,13 +117,13 @@ class Reading(GridCase):
         return sum(len(one._transfers._open_files) for one in nodes if isinstance(one, ChunkServer))
 
     def test_opened_once(self) -> None:
-        """However often blocks of a chunk are read, each of its servers opens it once."""
+        """Repeated block reads do not reopen the chunk's file."""
         self.reads()
         self.assertEqual(self.reads(), 0)
         self.assertGreater(self.kept_open(), 0)
 
     def test_damaged(self) -> None:
-        """Damage in a file that is open is found, and its replica is made anew and read as such."""
+        """Corruption in a cached file is detected, and reads use the repaired replica."""
         self.reads()
         for machine in self.grid.chunk_servers[:2]:
             assert isinstance(machine.node, ChunkServer)
@@ -139,7 +139,7 @@ class Reading(GridCase):
             self.assertEqual(machine.node._store.verify_many([chunk]), [None])
 
     def test_removed(self) -> None:
-        """A chunk that is collected is not held open."""
+        """A garbage-collected chunk is not held open."""
         self.reads()
         self.run_(self.client.remove("/f"))
         self.grid.advance(5)

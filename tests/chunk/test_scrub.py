@@ -1,4 +1,4 @@
-"""Scrubbing: the pace, the order over restarts, and the database of times."""
+"""Tests for scrubbing: its rate, its order across restarts, and the verification database."""
 
 from __future__ import annotations
 
@@ -45,7 +45,9 @@ class Pace(SynchronousTestCase):
     @settings(max_examples=100, deadline=None, database=None)
     @given(st.floats(1, 1e15), st.floats(0.1, 1e8), st.floats(0, 3))
     def test_bounds(self, cost: float, deadline: float, waited: float) -> None:
-        """A round fits in the deadline; never slower than usual, never faster than allowed."""
+        """The rate stays between the normal rate and MAX_SPEEDUP times it, and rises only when
+        late.
+        """
         usual = cost / (PASS_FRACTION * deadline)
         found = scrub_rate(
             cost_bytes=cost, deadline_seconds=deadline, waited_seconds=waited * deadline
@@ -63,8 +65,8 @@ class Times(SynchronousTestCase):
     def tearDown(self) -> None:
         self.times.close()
 
-    def test_turns(self) -> None:
-        """The one that has waited longest is next; what came, or was tried, waits from then on."""
+    def test_longest_waiting_first(self) -> None:
+        """The chunk that has waited longest since it was added, tried or verified is next."""
         a, b, c = (chunk(number).id for number in (1, 2, 3))
         self.times.begin([a, b], 100)
         self.times.verified([a], 200)
@@ -79,7 +81,7 @@ class Times(SynchronousTestCase):
         self.assertEqual([self.times.last(one) for one in (a, b, c)], [200, 0, 0])
 
     def test_clock_leaps_back(self) -> None:
-        """Everybody has a turn although the clock stands before what is noted."""
+        """Every chunk is scrubbed even if the clock jumps back before the recorded times."""
         ids = [chunk(number).id for number in range(3)]
         self.times.begin(ids, 1000)
         order = []
@@ -91,7 +93,7 @@ class Times(SynchronousTestCase):
         self.assertEqual(order, ids)
 
     def test_again_after_a_restart(self) -> None:
-        """A restart keeps the times of what is still there, and forgets what has gone."""
+        """A restart keeps the times of existing chunks and drops those of removed chunks."""
         a, b, c = (chunk(number).id for number in (1, 2, 3))
         self.times.begin([a, b], 100)
         self.times.verified([a], 200)
@@ -103,7 +105,7 @@ class Times(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(st.lists(st.tuples(st.sampled_from("agv"), st.integers(0, 5))))
     def test_summary(self, steps: list[tuple[str, int]]) -> None:
-        """The summary that is kept is the one that counting would give."""
+        """The incrementally maintained summary matches a full recount."""
         with closing(Verifications(sqlite3.connect(":memory:", isolation_level=None))) as times:
             model: dict[bytes, int] = {}
             times.begin([], 0)
@@ -123,7 +125,7 @@ class Times(SynchronousTestCase):
             self.assertEqual(found.oldest_ms, min(filter(None, model.values()), default=0))
 
     def test_damaged_database(self) -> None:
-        """A file that is no database is begun anew: everything is due, and nothing worse."""
+        """A corrupt database is recreated, and every chunk counts as never verified."""
         path = Path(self.mktemp())
         path.write_bytes(b"not a database at all" * 300)
         with closing(open_verifications(RealDisk(), str(path.resolve()))) as times:
@@ -132,7 +134,7 @@ class Times(SynchronousTestCase):
 
 
 class Rounds(SynchronousTestCase):
-    """Ten chunks of a MiB, on a server of its own that has a quarter of an hour."""
+    """Tests with ten 1 MiB chunks on one server and a scrub deadline of about 15 minutes."""
 
     def setUp(self) -> None:
         grid = SimulatedGrid(chunk_servers=1)
@@ -178,7 +180,7 @@ class Rounds(SynchronousTestCase):
         return [None] * len(chunks)
 
     def test_round(self) -> None:
-        """All are read within the deadline, each once, spread over it, and then again."""
+        """Each chunk is verified once per pass, evenly spread, and the next pass starts in time."""
         self.advance(DEADLINE)
         first_ten = self.read[:10]
         self.assertEqual({one for _, one in first_ten}, {one.id for one in self.chunks})
@@ -188,7 +190,7 @@ class Rounds(SynchronousTestCase):
         self.assertLess(self.read[10][0], DEADLINE)
 
     def test_restart(self) -> None:
-        """After a restart it goes on where it was."""
+        """Scrubbing resumes from its position after a restart."""
         self.advance(DEADLINE * 0.36)
         half = len(self.read)
         self.assertTrue(4 <= half <= 7, half)
@@ -198,15 +200,15 @@ class Rounds(SynchronousTestCase):
         self.assertEqual(len({one for _, one in self.read[:10]}), 10)
 
     def test_busy(self) -> None:
-        """Under load nothing is read, until the deadline comes near: then nothing stops it."""
+        """Scrubbing pauses under load until the deadline approaches, and then runs regardless."""
         self.meter.transfers = BUSY_TRANSFERS
         self.advance(DEADLINE * LATE_FRACTION - 10)
         self.assertEqual(self.read, [])
         self.advance(DEADLINE - self.clock.seconds() + 60)
         self.assertEqual(len({one for _, one in self.read}), 10)
 
-    def test_comes_and_goes(self) -> None:
-        """What came is read in its turn; what has gone is not."""
+    def test_added_and_removed_chunks(self) -> None:
+        """Added chunks are scrubbed; removed and damaged ones are not."""
         self.inventory.remove(self.chunks[3].id)
         late = Chunk(id=chunk(77).id, length=MIB, digest=chunk(7).digest)
         self.inventory.add(late)
@@ -219,7 +221,7 @@ class Rounds(SynchronousTestCase):
         self.assertEqual(self.scrub.report.rot_found, 1)
 
     def test_database_fails(self) -> None:
-        """What came while its database could not be written is read in its turn all the same."""
+        """A chunk added while the database could not be written is still scrubbed."""
         self.advance(1)
         late = Chunk(id=chunk(77).id, length=MIB, digest=chunk(7).digest)
         self.inventory.add(late)
@@ -240,7 +242,7 @@ class Rounds(SynchronousTestCase):
         self.assertIn(late.id, [one for _, one in self.read])
 
     def test_disk_fails(self) -> None:
-        """A disk that fails blames no replica and stops no round: others have their turn."""
+        """A disk error leaves the chunk unverified, and the pass continues with the others."""
         self.broken = True
         self.advance(DEADLINE)
         self.assertEqual(len({one for _, one in self.read}), 10)

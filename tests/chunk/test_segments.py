@@ -1,8 +1,8 @@
-"""Small chunks in segments: groups, crashes, faults, damage, and compaction."""
+"""Tests for small chunks in segments: group commit, crashes, faults, damage and compaction."""
 
 from __future__ import annotations
 
-import contextlib  # trial takes a module's `suppress` for its own
+import contextlib  # trial gives a module-level `suppress` a special meaning
 import errno
 import os
 import random
@@ -45,14 +45,15 @@ def _digest(data: bytes) -> Digest:
 
 
 class SmallChunks(StoreContract):
-    """What holds for every chunk holds for small ones."""
+    """The store's contract tests, applied to small chunks."""
 
     small_bytes = 1 << 20
     chunk_file = "segments/0000000000000001"
 
-    def test_parcels(self) -> None:
-        """Of chunks that come together, short and long, each is stored once: an id that is in use,
-        also in the same parcel, is refused."""
+    def test_batches(self) -> None:
+        """Each chunk of a batch is stored once; an id in use, even in the same batch, is
+        rejected.
+        """
         store, _ = self.load()
         known = put(store, 1, b"abc")
         parts = []
@@ -73,7 +74,7 @@ class SmallChunks(StoreContract):
 
 
 class RealDiskSegmentTests(SmallChunks):
-    """On the file system of the machine."""
+    """Segment tests on the real file system."""
 
     def setUp(self) -> None:
         self.disk = RealDisk()
@@ -81,7 +82,7 @@ class RealDiskSegmentTests(SmallChunks):
 
 
 class SimulatedDiskSegmentTests(SmallChunks):
-    """On the twin in memory."""
+    """Segment tests on the simulated disk."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
@@ -94,7 +95,7 @@ del StoreContract, SmallChunks
 def open_store(
     disk: Disk, folder: str = FOLDER, segment_bytes: int = SEGMENT_BYTES
 ) -> tuple[Store, dict[int, Chunk]]:
-    """A store as at the start of a node, and what it found, by number."""
+    """Open a store as at node startup, and return it with its chunks by number."""
     rng = random.Random(1)
     store = Store(disk, folder, grid_id="g", reserve_bytes=0, segment_bytes=segment_bytes, rng=rng)
     return store, {int.from_bytes(chunk.id[8:], "big"): chunk for chunk in store.load()}
@@ -109,7 +110,7 @@ class SegmentCase(SynchronousTestCase):
         return [put(self.store, number, content(length)) for number in numbers]
 
     def place(self, chunk: Chunk) -> int:
-        """Where its bytes lie in the first segment."""
+        """Return the offset of the chunk's data in the first segment."""
         file, offset = self.store.locate(chunk.id)
         self.assertEqual(f"{FOLDER}/{file}", FIRST)
         return offset
@@ -118,7 +119,7 @@ class SegmentCase(SynchronousTestCase):
         self.store, _ = open_store(self.disk, segment_bytes=length)
 
     def compact(self) -> list[Chunk]:
-        """Until there is nothing more to do; what was found damaged."""
+        """Compact until no work is left, and return the chunks that were found damaged."""
         damaged: list[Chunk] = []
         more, steps = True, 0
         while more:
@@ -133,7 +134,7 @@ class SegmentCase(SynchronousTestCase):
 
 
 class _SlowFile(RealFile):
-    """Its first sync of a record takes until it is told to end."""
+    """A file whose first record sync blocks until the test releases it."""
 
     def __init__(self, fd: int, disk: _SlowDisk) -> None:
         super().__init__(fd)
@@ -145,7 +146,7 @@ class _SlowFile(RealFile):
 
     def datasync(self) -> None:
         self._disk.syncs += 1
-        if self._disk.syncs == 2:  # after that of the header
+        if self._disk.syncs == 2:  # the first sync is the header's
             self._disk.syncing.set()
             self._disk.go_on.wait(10)
         super().datasync()
@@ -163,10 +164,10 @@ class _SlowDisk(RealDisk):
 
 
 class GroupTests(SynchronousTestCase):
-    """One sync for all that arrived together."""
+    """Tests for group commit."""
 
     def test_shared(self) -> None:
-        """What comes while a group is synced makes up the next group, with one sync for all."""
+        """Writes that arrive during a sync form the next group and share one sync."""
         disk = _SlowDisk()
         store, _ = open_store(disk, str(Path(self.mktemp()).absolute()))
         threads = [
@@ -183,7 +184,7 @@ class GroupTests(SynchronousTestCase):
         disk.go_on.set()
         for thread in threads:
             thread.join(10)
-        self.assertEqual(disk.syncs, 3)  # header, the first, the six others
+        self.assertEqual(disk.syncs, 3)  # the header, the first chunk, the six others
         for number in range(1, 8):
             self.assertIn(chunk_id(number), small)
 
@@ -192,7 +193,7 @@ class CrashTests(SegmentCase):
     """Crashes at every step."""
 
     def crash_after(self, operations: int, seed: int, *, settled: int) -> bool:
-        """Lose the power so many operations into a write; whether it had returned."""
+        """Cut the power after `operations` disk operations; return whether the write finished."""
         disk = SimulatedDisk(random.Random(seed))
         store, _ = open_store(disk)
         for number in range(1, settled + 1):
@@ -210,13 +211,11 @@ class CrashTests(SegmentCase):
             self.assertIn(9, found)
         for chunk in found.values():
             store.verify(chunk)
-        self.assertEqual(open_store(disk)[1], found)  # the same again, now by the index
+        self.assertEqual(open_store(disk)[1], found)  # this time from the index
         return sealed is not None
 
     def test_every_step(self) -> None:
-        """A chunk is whole or absent after a crash, and there once its seal has returned; those
-        before it are untouched (R16).
-        """
+        """A crash leaves a chunk whole or absent, and never loses a sealed chunk (R16)."""
         for settled in (0, 1, 3):
             operations = 0
             while True:
@@ -227,8 +226,8 @@ class CrashTests(SegmentCase):
                 operations += 1
             self.assertGreaterEqual(operations, 2)
 
-    def test_recovery_is_cut_too(self) -> None:
-        """A crash at every step of the start after a crash loses nothing either."""
+    def test_crash_during_recovery(self) -> None:
+        """A crash at any step of crash recovery loses no chunk."""
         for operations in range(40):
             disk = SimulatedDisk(random.Random(operations))
             store, _ = open_store(disk)
@@ -264,7 +263,7 @@ class CrashTests(SegmentCase):
                 store.verify(chunk)
 
     def test_compaction_in_steps(self) -> None:
-        """Likewise where a segment is cut step by step, on a disk that is all but full."""
+        """A crash during incremental compaction on a nearly full disk loses no chunk."""
         for operations in range(120):
             disk = SimulatedDisk(random.Random(operations))
             self.store, _ = open_store(disk, segment_bytes=33_000)
@@ -289,7 +288,9 @@ class FaultTests(SegmentCase):
     """Disks that fill up and fail."""
 
     def test_failed_group(self) -> None:
-        """What fails is dropped and never tried again; those before stay; the next is fresh."""
+        """A failed group is dropped without a retry, earlier chunks stay, and a new segment
+        starts.
+        """
         (kept,) = self.fill([1])
         for operation, code, kind in (
             ("datasync", errno.EIO, DiskFailed),
@@ -299,7 +300,7 @@ class FaultTests(SegmentCase):
             ("create", errno.EROFS, DiskFailed),
             ("sync_folder", errno.EIO, DiskFailed),
         ):
-            if operation in ("create", "sync_folder"):  # where a new segment is begun
+            if operation in ("create", "sync_folder"):  # these occur only for a new segment
                 self.disk.fail_next("pwrite", errno.EIO)
                 self.assertRaises(DiskFailed, put, self.store, 2, b"abc")
             self.disk.fail_next(operation, code)
@@ -317,8 +318,9 @@ class FaultTests(SegmentCase):
         store.verify(kept)
 
     def test_killed_after_failed_sync(self) -> None:
-        """Whoever is killed before he has taken back what was not synced leaves it shown: the next
-        start does not find it, and loses nothing that was synced."""
+        """If the server is killed before rolling back a failed sync, only synced chunks are
+        loaded.
+        """
         (kept,) = self.fill([1])
         self.disk.fail_next("datasync", errno.EIO)
         self.disk.fail_next("truncate", errno.EIO)
@@ -331,8 +333,8 @@ class FaultTests(SegmentCase):
         self.assertEqual(set(found), {1})
         store.verify(kept)
 
-    def test_away_for_a_moment(self) -> None:
-        """What was open when the disk went is lost; what comes next does not fail for that."""
+    def test_brief_unmount(self) -> None:
+        """Writes succeed after a remount, although the files that were open are now invalid."""
         (kept,) = self.fill([1])
         self.disk.unmount(FOLDER)
         self.assertRaises(DiskFailed, put, self.store, 2, b"abc")
@@ -345,8 +347,8 @@ class FaultTests(SegmentCase):
         self.assertEqual(set(found), {1, 2, 3})
         store.verify(kept)
 
-    def test_together(self) -> None:
-        """A failed sync fails everybody of the group."""
+    def test_failed_sync_fails_group(self) -> None:
+        """A failed sync fails every write in the group."""
         contents: list[record.Content] = []
 
         def gather(given: Sequence[record.Content]) -> list[GridError | None]:
@@ -365,8 +367,8 @@ class FaultTests(SegmentCase):
         self.assertEqual([type(error) for error in errors], [DiskFailed, DiskFailed])
         self.assertEqual(self.store._small.write(contents), [None, None])
 
-    def test_read_anew(self) -> None:
-        """While the folder is read, as of a disk that is back, nobody writes to it."""
+    def test_reload_blocks_writers(self) -> None:
+        """Writers are blocked while the folder is reloaded, as after a disk returns."""
         (first,) = self.fill([1])
         names, writers = self.disk.names, []
 
@@ -388,7 +390,7 @@ class FaultTests(SegmentCase):
         self.assertEqual(sorted(open_store(self.disk)[1]), [1, 2])
 
     def test_reserve(self) -> None:
-        """Space is promised to small writers too."""
+        """Space is reserved for the writers of small chunks too."""
         self.disk.capacity_bytes = 5000
         first = self.store.begin(chunk_id(1), ORIGIN, 4000)
         self.assertRaises(NoSpace, self.store.begin, chunk_id(2), ORIGIN, 4000)
@@ -396,7 +398,7 @@ class FaultTests(SegmentCase):
         self.store.begin(chunk_id(2), ORIGIN, 4000)
 
     def test_missing_disk(self) -> None:
-        """A missing disk is a failing one, not a lost chunk (R20)."""
+        """A missing disk is reported as a disk failure, not as a lost chunk (R20)."""
         (chunk,) = self.fill([1])
         self.disk.wipe()
         self.assertRaises(DiskFailed, self.store.read, chunk, 0, 1)
@@ -404,7 +406,7 @@ class FaultTests(SegmentCase):
 
 
 class DamageTests(SegmentCase):
-    """Rot in one record, and its neighbours."""
+    """Tests that corruption in one record does not affect its neighbours."""
 
     def test_flipped_bits(self) -> None:
         """One flipped bit anywhere in a record is found, and found in that record alone."""
@@ -420,7 +422,7 @@ class DamageTests(SegmentCase):
         self.store.verify(chunk)
 
     def test_quarantine(self) -> None:
-        """A damaged record goes aside durably, with its bytes; its neighbours stay."""
+        """A damaged record is durably copied to quarantine, and its neighbours are intact."""
         before, chunk, after = self.fill([1, 2, 3])
         self.disk.flip_bits(FIRST, self.place(chunk) + 7)
         self.store.quarantine(chunk.id, "it rots")
@@ -433,7 +435,7 @@ class DamageTests(SegmentCase):
             self.assertIn(content(3000)[8:], aside.pread(aside.size(), 0))
 
     def test_unreadable(self) -> None:
-        """What the disk does not give can be put aside all the same, and made anew."""
+        """An unreadable record can still be quarantined and stored again."""
         (chunk,) = self.fill([1])
         self.disk.fail_reads(FIRST)
         self.assertRaises(IntegrityError, self.store.verify, chunk)
@@ -445,7 +447,7 @@ class DamageTests(SegmentCase):
         put(self.store, 1, content(3000))
 
     def test_unreadable_at_a_start(self) -> None:
-        """What the disk does not give at one start is there at the next one."""
+        """Chunks that are unreadable at one startup are found at the next."""
         chunks = self.fill(range(1, 9))
         pread = SimulatedFile.pread
         for first in (0, HEADER_BYTES, self.place(chunks[4])):
@@ -465,13 +467,15 @@ class DamageTests(SegmentCase):
             self.assertEqual(set(open_store(self.disk)[1]), left)
 
     def test_damage_before_the_last_group(self) -> None:
-        """A header that rots in a segment without an index costs its own chunk alone."""
+        """A corrupt record header in an unindexed segment loses only that chunk."""
         chunks = self.fill([1, 2, 3, 4])
         self.disk.flip_bits(FIRST, self.place(chunks[1]) - 3)
         self.assertEqual(sorted(open_store(self.disk)[1]), [1, 3, 4])
 
     def test_header_rots(self) -> None:
-        """The segment's header is there twice; without both the segment is left alone."""
+        """The segment header has two copies; if both are corrupt, the segment is skipped but
+        kept.
+        """
         chunks = self.fill([1, 2])
         self.disk.flip_bits(FIRST, 20)
         store, found = open_store(self.disk)
@@ -492,10 +496,10 @@ class DamageTests(SegmentCase):
             self.disk.flip_bits(FIRST, offset)
             self.assertEqual(sorted(open_store(self.disk, segment_bytes=9000)[1]), [1, 2, 3])
             with closing(self.disk.open(FIRST)) as file:
-                self.assertEqual(file.size(), size)  # it was written anew
+                self.assertEqual(file.size(), size)  # the index was rewritten
 
     def test_record_within_a_record(self) -> None:
-        """Bytes that look like a record, because they were one, are never taken for one."""
+        """A record embedded in a chunk's data is never parsed as a record."""
         (first,) = self.fill([1], 1000)
         with closing(self.disk.open(FIRST)) as file:
             copied = file.pread(file.size() - HEADER_BYTES, HEADER_BYTES)
@@ -507,14 +511,14 @@ class DamageTests(SegmentCase):
         self.assertNotIn(1, open_store(self.disk)[1])
 
     def align(self) -> int:
-        """How far beyond a place where records may begin the next chunk's bytes will lie."""
+        """Return the offset of the next chunk's data from a record alignment boundary."""
         (probe,) = self.fill([8], 0)
         place = self.place(probe) % record.ALIGN_BYTES
         self.store.remove(probe.id)
         return place
 
     def test_newer_version(self) -> None:
-        """A segment of a newer release is refused by name (R24)."""
+        """A segment in a newer format raises an error that names its file (R24)."""
         with mock.patch.object(record, "VERSION", record.VERSION + 1):
             self.fill([1])
         refused = self.assertRaises(UnsupportedVersion, open_store, self.disk)
@@ -522,10 +526,10 @@ class DamageTests(SegmentCase):
 
 
 class CompactionTests(SegmentCase):
-    """Space comes back."""
+    """Tests that compaction reclaims space."""
 
     def test_space(self) -> None:
-        """Segments that are mostly holes go; what is left in them is where the store says."""
+        """Mostly empty segments are deleted, and their live chunks remain readable."""
         self.small_segments(30_000)
         chunks = self.fill(range(1, 41))
         self.assertGreater(len(self.names()), 3)
@@ -536,7 +540,7 @@ class CompactionTests(SegmentCase):
         used = self.disk.space("/")[1]
         with closing(self.store.open_reader(kept[0])) as reader:
             self.assertEqual(self.compact(), [])
-            self.assertEqual(reader.pread(3000, 0), content(3000))  # of a file that is gone
+            self.assertEqual(reader.pread(3000, 0), content(3000))  # from a deleted file
         self.assertLessEqual(len([name for name in self.names() if "." not in name]), 2)
         self.assertGreater(self.disk.space("/")[1], used + 60_000)
         for store in (self.store, open_store(self.disk, segment_bytes=30_000)[0]):
@@ -545,7 +549,7 @@ class CompactionTests(SegmentCase):
         self.assertEqual(len(open_store(self.disk, segment_bytes=30_000)[1]), len(kept))
 
     def test_removals_survive(self) -> None:
-        """A removed chunk stays removed when its id is stored anew, or the node is killed."""
+        """Removals survive a kill, and a reused id resolves to the new chunk."""
         self.fill([1, 2])
         self.store.remove(chunk_id(1))
         put(self.store, 1, b"abc")
@@ -572,7 +576,7 @@ class CompactionTests(SegmentCase):
         self.assertEqual(sorted(open_store(self.disk)[1]), [2])
 
     def test_full_as_it_moves(self) -> None:
-        """That a removal cannot be noted does no harm to what is written together with it."""
+        """Failing to record a removal does not affect the other chunks of the same group."""
         chunks = self.fill([1, 2])
         self.store, _ = open_store(self.disk)
         datasync = SimulatedFile.datasync
@@ -588,7 +592,7 @@ class CompactionTests(SegmentCase):
         self.assertRaises(NoSuchChunk, self.store.header, chunks[0].id)
 
     def test_damage_is_not_moved(self) -> None:
-        """A record that rotted is named and stays; once it is put aside, its segment goes."""
+        """A corrupt record is reported and not moved; its segment is deleted after quarantine."""
         chunks = self.fill([1, 2, 3])
         self.store, _ = open_store(self.disk)
         self.disk.flip_bits(FIRST, self.place(chunks[1]) + 7)
@@ -601,7 +605,7 @@ class CompactionTests(SegmentCase):
         self.store.verify(chunks[2])
 
     def nearly_full(self, free_bytes: int, count: int = 55) -> tuple[list[Chunk], list[Chunk]]:
-        """Segments of ten chunks on a disk with so much left: what stays, and what is removed."""
+        """Fill the disk up to `free_bytes`, remove half the chunks, and return (kept, removed)."""
         self.small_segments(33_000)
         chunks = self.fill(range(1, count + 1))
         used = self.disk.capacity_bytes - self.disk.space("/")[1]
@@ -614,9 +618,7 @@ class CompactionTests(SegmentCase):
         return self.disk.space("/")[1]
 
     def test_full_disk(self) -> None:
-        """Where there is room for no more than a few chunks, all space of removed ones comes back,
-        also of the segment that is being filled.
-        """
+        """A nearly full disk reclaims the space of removed chunks, even in the active segment."""
         kept, removed = self.nearly_full(20_000)
         self.assertEqual(self.compact(), [])
         self.assertGreater(self.free(), 20_000 + 0.8 * 3000 * len(removed))
@@ -625,8 +627,8 @@ class CompactionTests(SegmentCase):
         _, found = open_store(self.disk, segment_bytes=33_000)
         self.assertCountEqual(found.values(), kept)
 
-    def test_takes_little(self) -> None:
-        """A step takes half of what is free at most, however much it may move."""
+    def test_step_uses_half_of_free_space(self) -> None:
+        """A compaction step uses at most half of the free space, whatever its budget."""
         self.nearly_full(30_000)
         least = [self.free()]
         pwrite = SimulatedFile.pwrite
@@ -643,7 +645,7 @@ class CompactionTests(SegmentCase):
                 self.assertGreaterEqual(min(least), before // 2 - HEADER_BYTES)
 
     def test_nothing_is_free(self) -> None:
-        """Where not a byte can be moved, the ends of segments are given back, and then all else."""
+        """On a full disk, compaction truncates segments first and then reclaims the rest."""
         kept, removed = self.nearly_full(0, 255)
         for _ in range(10):
             self.compact()
@@ -652,7 +654,7 @@ class CompactionTests(SegmentCase):
             self.store.verify(chunk)
 
     def test_a_move_fails(self) -> None:
-        """What could not be moved stays, and moves the next time."""
+        """A chunk that could not be moved stays in place and is moved by the next compaction."""
         kept, removed = self.nearly_full(20_000)
         for operation in ("pwrite", "datasync", "truncate", "open", "create"):
             self.store.compact(4000)
@@ -665,7 +667,7 @@ class CompactionTests(SegmentCase):
             self.store.verify(chunk)
 
     def test_read_while_it_moves(self) -> None:
-        """Who has a chunk open reads on where it is now; it is not taken for damaged."""
+        """An open reader follows a moved chunk instead of reporting damage."""
         kept, _ = self.nearly_full(20_000)
         readers = [self.store.open_reader(chunk) for chunk in kept]
         small = self.store._small
@@ -679,7 +681,7 @@ class CompactionTests(SegmentCase):
                 self.assertEqual(len(reader.block_digests()), 32)
 
     def test_as_a_dictionary(self) -> None:
-        """Whatever is done in whatever order, the store holds what a dictionary would."""
+        """The store matches a dictionary model under random operations."""
         self.small_segments(20_000)
         for seed in range(8):
             rng = random.Random(seed)

@@ -1,4 +1,4 @@
-"""The chunk store, over both disks, and through crashes and faults."""
+"""Tests for the chunk store on real and simulated disks, with crashes and faults."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ class LargeChunks(StoreContract):
     small_bytes = NONE_SMALL
     chunk_file = "chunks/ab/000100000000000700000000000000ab"
 
-    def test_temporaries_go(self) -> None:
-        """What was being written when the last run ended is gone after the next start."""
+    def test_temporary_files_removed(self) -> None:
+        """Partly written files are removed at startup."""
         store, _ = self.load()
         store.begin(chunk_id(1), ORIGIN, 10).write([b"abc"])
         self.assertEqual(len(self.disk.names(f"{self.folder}/tmp")), 1)
@@ -49,7 +49,7 @@ class LargeChunks(StoreContract):
 
 
 class RealDiskStoreTests(LargeChunks):
-    """On the file system of the machine."""
+    """Store tests on the real file system."""
 
     def setUp(self) -> None:
         self.disk = RealDisk()
@@ -57,21 +57,21 @@ class RealDiskStoreTests(LargeChunks):
 
 
 class SimulatedDiskStoreTests(LargeChunks):
-    """On the twin in memory."""
+    """Store tests on the simulated disk."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
         self.folder = FOLDER
 
 
-del StoreContract, LargeChunks  # so that trial runs it only where there is a disk
+del StoreContract, LargeChunks  # so that trial runs only the subclasses that have a disk
 
 
 class CrashTests(SynchronousTestCase):
     """A crash at every step of a write."""
 
     def crash_after(self, operations: int, seed: int) -> bool:
-        """Lose the power so many operations into a write; whether the seal had returned."""
+        """Cut the power after `operations` disk operations; return whether the seal finished."""
         disk = SimulatedDisk(random.Random(seed))
         store = Store(disk, FOLDER, grid_id="g", reserve_bytes=0, small_bytes=NONE_SMALL)
         store.load()
@@ -94,7 +94,7 @@ class CrashTests(SynchronousTestCase):
         return sealed is not None
 
     def test_every_step(self) -> None:
-        """A chunk is whole or absent after a crash, and there once its seal has returned (R16)."""
+        """A crash leaves a chunk whole or absent, and never loses a sealed chunk (R16)."""
         operations = 0
         while True:
             sealed = [self.crash_after(operations, seed) for seed in range(25)]
@@ -106,7 +106,7 @@ class CrashTests(SynchronousTestCase):
 
 
 class FaultTests(SynchronousTestCase):
-    """Disks that fill up, fail and rot."""
+    """Tests with full, failing and corrupt disks."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
@@ -117,7 +117,7 @@ class FaultTests(SynchronousTestCase):
         self.path = f"{FOLDER}/{self.store.locate(chunk_id(1))[0]}"
 
     def test_reserve(self) -> None:
-        """Space is promised to writers once, and never the reserve."""
+        """Writers' space reservations never overlap or use the disk's reserve."""
         self.disk.capacity_bytes = 2 * file_bytes(5000) + HEADER_BYTES + 1000
         first = self.store.begin(chunk_id(1), ORIGIN, 5000)
         free = file_bytes(5000) + HEADER_BYTES
@@ -129,7 +129,7 @@ class FaultTests(SynchronousTestCase):
         self.store.begin(chunk_id(3), ORIGIN, 5000)
 
     def test_full(self) -> None:
-        """A chunk for which the disk has no room after all is dropped with all its bytes."""
+        """A chunk that runs out of space is discarded, and its space is freed."""
         writer = self.store.begin(chunk_id(1), ORIGIN, 5000)
         self.disk.capacity_bytes = 4000
         self.assertRaises(NoSpace, writer.write, [bytes(5000)])
@@ -137,7 +137,7 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(self.disk.space("/")[1], 4000)
 
     def test_failing_operations(self) -> None:
-        """Whatever fails on the way, the chunk is dropped, and a new try is free (R16)."""
+        """If any disk operation fails, the chunk is discarded and its id can be retried (R16)."""
         for operation, code, kind, words in (
             ("create", errno.EROFS, DiskFailed, "Read-only"),
             ("pwrite", errno.ENOSPC, NoSpace, "full"),
@@ -157,7 +157,7 @@ class FaultTests(SynchronousTestCase):
         put(self.store, 1, b"abc")
 
     def test_removing_fails(self) -> None:
-        """What a failing disk does not let go is in the way until it does, and then no more."""
+        """An id whose removal failed cannot be reused until `tidy` completes the removal."""
         removed, damaged = put(self.store, 1, b"abc"), put(self.store, 2, b"abc")
         for operation in ("remove", "rename"):
             self.disk.fail_next(operation, errno.EROFS, times=2)
@@ -173,8 +173,8 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(len(self.store.ids()), 2)
         self.assertEqual(self.disk.names(f"{FOLDER}/quarantine"), [damaged.id.hex()])
 
-    def test_gone_after_all(self) -> None:
-        """What was reported as failed and was done all the same does not harm what follows it."""
+    def test_failed_quarantine_took_effect(self) -> None:
+        """Retrying a quarantine that had already taken effect does not remove a newer replica."""
         damaged = put(self.store, 1, b"abc")
         self.disk.fail_next("sync_folder", errno.EIO)
         self.store.quarantine(damaged.id, "it rots")
@@ -183,7 +183,7 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual(self.store.ids(), [damaged.id])
 
     def test_swept(self) -> None:
-        """A file that a writer could not remove goes later; those being written stay."""
+        """`tidy` removes leftover temporary files, but not those being written."""
         going = self.store.begin(chunk_id(1), ORIGIN, 3)
         staying = self.store.begin(chunk_id(2), ORIGIN, 3)
         self.disk.fail_next("remove", errno.EROFS)
@@ -214,7 +214,7 @@ class FaultTests(SynchronousTestCase):
         self.store.verify(chunk)
 
     def test_damaged_at_start(self) -> None:
-        """A chunk with a damaged header or another length is quarantined at the next start."""
+        """A chunk with a corrupt header or the wrong length is quarantined at startup."""
         for number in range(1, 7):
             put(self.store, number, b"abc")
         paths = [f"{FOLDER}/{self.store.locate(chunk_id(number))[0]}" for number in range(7)]
@@ -231,14 +231,16 @@ class FaultTests(SynchronousTestCase):
         self.assertEqual([event["chunk"] for event in events if "chunk" in event], kept)
 
     def test_chunk_of_another_grid(self) -> None:
-        """A chunk of another grid is not taken for one of ours."""
+        """A chunk of another grid is treated as damaged and is not loaded."""
         put(self.store, 1, b"abc")
         other = Store(self.disk, FOLDER, grid_id="other", small_bytes=NONE_SMALL)
         self.assertEqual(other.load(), [])
         self.assertEqual(other.damaged, [chunk_id(1)])
 
     def test_reading_fails(self) -> None:
-        """A read that fails says so; a worn-out sector is damage, a missing disk is not."""
+        """A bad sector raises IntegrityError; other read errors and a missing disk raise
+        DiskFailed.
+        """
         chunk = put(self.store, 1, content(3000))
         reader = self.store.open_reader(chunk)
         self.disk.fail_next("pread", errno.ESTALE)
@@ -251,7 +253,7 @@ class FaultTests(SynchronousTestCase):
         self.assertIn("mounted", str(refused))  # a missing disk, not a lost chunk (R20)
 
     def test_truncated(self) -> None:
-        """Bytes that are missing at the end are damage, not a short answer."""
+        """Reading a truncated chunk raises IntegrityError instead of returning less data."""
         chunk = put(self.store, 1, content(3000))
         self.disk.open(self.path, writable=True).truncate(HEADER_BYTES + 2000)
         self.assertRaises(IntegrityError, self.store.read, chunk, 1500, 1000)

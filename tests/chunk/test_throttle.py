@@ -1,4 +1,4 @@
-"""How fast replicas are made: evenly, and slower while clients are served."""
+"""Tests for the re-replication throttle."""
 
 from __future__ import annotations
 
@@ -24,33 +24,33 @@ class PaceTests(SynchronousTestCase):
     def seconds(
         self, pace: RepairThrottle, size: int, *, critical: bool = False, nearby: bool = False
     ) -> float:
-        """How long so much takes when it comes piece by piece, as fast as it may."""
+        """Return the time needed to copy `size` bytes in pieces at the throttled rate."""
         begun = self.clock.seconds()
         for _ in range(size // (64 * 1024)):
             self.clock.advance(pace.spend(64 * 1024, critical=critical, nearby=nearby))
         return self.clock.seconds() - begun
 
     def test_even(self) -> None:
-        """The limit holds over any time, short or long: there are no bursts."""
+        """Idle time does not allow a burst above the rate limit."""
         pace = RepairThrottle(self.runtime, self.meter, 4)
         for _ in range(3):
             self.assertAlmostEqual(self.seconds(pace, MIB), 0.25, places=2)
             self.clock.advance(10)
 
     def test_critical(self) -> None:
-        """Chunks on their last replica come faster."""
+        """Chunks with only one replica left are copied faster."""
         pace = RepairThrottle(self.runtime, self.meter, 4)
         self.assertAlmostEqual(
             self.seconds(pace, 4 * MIB, critical=True), 1 / CRITICAL_FACTOR, places=2
         )
 
     def test_no_limit(self) -> None:
-        """Nothing is held back."""
+        """A limit of 0 disables throttling."""
         with self.meter.client():
             self.assertEqual(self.seconds(RepairThrottle(self.runtime, self.meter, 0), 4 * MIB), 0)
 
     def test_clients_first(self) -> None:
-        """While clients are served, and a moment longer, copies take no more than a part."""
+        """Re-replication slows down while clients are active and shortly afterwards."""
         pace = RepairThrottle(self.runtime, self.meter, FAST)
         size = 16 * MIB
         with self.meter.client():
@@ -61,8 +61,8 @@ class PaceTests(SynchronousTestCase):
         self.clock.advance(CLIENT_IDLE_SECONDS)
         self.assertAlmostEqual(self.seconds(pace, size), size / MIB / FAST, 2)
 
-    def test_borrowed(self) -> None:
-        """Who borrowed a file reads it unseen."""
+    def test_passed_descriptor_counts_as_client(self) -> None:
+        """Passing a file descriptor counts as client activity, since its reads are not visible."""
         pace = RepairThrottle(self.runtime, self.meter, FAST)
         self.meter.lent()
         self.clock.advance(LOCAL_READ_SECONDS / 2)

@@ -1,4 +1,4 @@
-"""The gate of a chunk server, and what it remembers."""
+"""Tests for the chunk server's ticket check and its persisted keys."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ class GateTests(SynchronousTestCase):
         self.assertTrue(self.gate.learn(KEYS.to_wire()))
         self.gate.store()
 
-    def test_closed_until_told(self) -> None:
-        """It is open at first, and then what the leader said last, over any crash."""
+    def test_follows_leader_keys(self) -> None:
+        """No ticket is needed at first; then the leader's latest keys apply, even after a crash."""
         self.assertTrue(self.is_open(self.gate))
         self.assertFalse(self.gate.learn(TicketKeys()))
         self.close_gate()
@@ -69,7 +69,7 @@ class GateTests(SynchronousTestCase):
         self.assertEqual({role for role in Role if roles[role]}, {Role.HEAD, Role.CHUNK})
 
     def test_failed_store(self) -> None:
-        """It holds all the same, and the next word of the leader is stored again."""
+        """New keys apply even if storing them fails, and the next update stores them again."""
         self.disk.fail_next("datasync", errno.EIO)
         self.assertTrue(self.gate.learn(KEYS.to_wire()))
         self.assertRaises(DiskFailed, self.gate.store)
@@ -78,7 +78,7 @@ class GateTests(SynchronousTestCase):
         self.assertFalse(self.is_open(self.load()))
 
     def test_damage(self) -> None:
-        """A damaged file is refused with what to do, whichever byte it is."""
+        """Corruption of any byte of the key file raises an error that suggests a fix."""
         self.close_gate()
         for offset in range(len(read_file(self.disk, "/d/tickets"))):
             self.disk.flip_bits("/d/tickets", offset)
@@ -91,8 +91,8 @@ class GateTests(SynchronousTestCase):
             self.close_gate()
         self.assertIn("format 2", str(self.assertRaises(UnsupportedVersion, self.load)))
 
-    def test_told_once(self) -> None:
-        """Whoever tries all chunks does not fill the log."""
+    def test_refusal_log_is_rate_limited(self) -> None:
+        """Repeated refusals are logged once per reason and interval."""
         self.close_gate()
         told: list[str] = []
         self.patch(gate_module._log, "info", lambda *_, reason, **__: told.append(reason))

@@ -1,4 +1,4 @@
-"""The disks of a chunk server as one store."""
+"""Tests for combining the disks of a chunk server into one store."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from filegrid.protocol.wire import chunk_pb2 as wire
 
 
 def volume(**compact: object) -> Volume:
-    """One whose compaction ends so."""
+    """Return a mock volume whose `compact` has the given result or side effect."""
     made = Volume(mock.Mock(), "/disk", mock.Mock(compact=mock.Mock(**compact)))
     made.last = DiskHealth(condition=Condition.GOOD)
     return made
@@ -28,7 +28,7 @@ def volume(**compact: object) -> Volume:
 
 class Compacting(SynchronousTestCase):
     def test_one_fails(self) -> None:
-        """A disk on which nothing can be moved does not keep the others from it."""
+        """A compaction failure on one disk does not stop compaction on the others."""
         bad, good = volume(side_effect=DiskFailed("it fails")), volume(return_value=(True, []))
         self.assertEqual(Volumes([bad, good], random.Random(1)).compact(9), (True, []))
         idle = volume(return_value=(False, []))
@@ -37,7 +37,7 @@ class Compacting(SynchronousTestCase):
 
 class Hanging(SynchronousTestCase):
     def test_threads(self) -> None:
-        """Where all threads hang with a disk, the others get new ones."""
+        """If all threads hang on one disk, more threads are started for the others."""
         clock = Clock()
 
         def run(work: Callable[[], object]) -> Deferred[object]:
@@ -51,7 +51,7 @@ class Hanging(SynchronousTestCase):
         disks = DiskMonitor(runtime, Volumes([volume(), volume()], random.Random(1)), Inventory([]))
         disks.start()
         clock.pump([0.5] * 8)
-        runtime.more_threads.assert_not_called()  # it may be busy
+        runtime.more_threads.assert_not_called()  # the disk may only be busy
         clock.pump([0.5] * 50)
         self.assertGreater(runtime.more_threads.call_count, 1)
         self.successResultOf(Deferred.fromCoroutine(disks.stop()))
@@ -61,7 +61,9 @@ CHUNK = Chunk(id=ChunkId(bytes(16)), length=10, digest=Digest(bytes(32)))
 
 
 class ComingBack(SynchronousTestCase):
-    """A disk comes back with a chunk that was, or is being, made anew on another one."""
+    """Tests for a disk that returns with a chunk that was or is being re-created on another
+    disk.
+    """
 
     def setUp(self) -> None:
         self.new, self.old = volume(), volume()
@@ -85,7 +87,7 @@ class ComingBack(SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(disks._reattach(self.old, runtime.threads)))
 
     def test_while_it_is_written(self) -> None:
-        """Until the other one is complete, what came back is the chunk, and stays."""
+        """The returned replica is served and kept until the new one is complete."""
         inventory = Inventory([])
         self.volumes.begin(CHUNK.id, wire.ChunkOrigin(), CHUNK.length)
         self.find_again(inventory)
@@ -94,23 +96,23 @@ class ComingBack(SynchronousTestCase):
         self.volumes.open_reader(CHUNK)
         self.old.store.open_reader.assert_called_once()  # type: ignore[attr-defined]
 
-        inventory.add(CHUNK)  # it is complete
+        inventory.add(CHUNK)  # the new replica is complete
         self.volumes.tidy()
         self.old.store.remove.assert_called_once()  # type: ignore[attr-defined]
         self.volumes.open_reader(CHUNK)
         self.new.store.open_reader.assert_called_once()  # type: ignore[attr-defined]
 
     def test_read_back(self) -> None:
-        """A chunk that was written is read back where it was written."""
+        """Verification after a write reads the newly written replica."""
         self.volumes.begin(CHUNK.id, wire.ChunkOrigin(), CHUNK.length)
         self.find_again(Inventory([]))
         self.assertEqual(self.volumes.verify_many([CHUNK], written=True), [None])
         self.new.store.verify.assert_called_once()  # type: ignore[attr-defined]
-        self.volumes.remove(CHUNK.id)  # as it was bad
+        self.volumes.remove(CHUNK.id)  # as if verification had failed
         self.new.store.remove.assert_called_once()  # type: ignore[attr-defined]
 
     def test_before_it_is_removed(self) -> None:
-        """What was to be removed goes, and not what came back meanwhile."""
+        """A pending removal deletes the intended replica, not the one that returned since."""
         inventory = Inventory([CHUNK])
         self.volumes.came(self.new, [CHUNK])
         inventory.listen(self.volumes.changed)

@@ -1,7 +1,7 @@
-"""Writes, reads, appends, renames and removes until its standard input ends, and checks it all.
+"""Write, read, append, rename and remove files, checking each result, until stdin closes.
 
-Any release can run it: it uses what the first one has. The first error ends it. At the end it
-prints its release, how often it went round, and its longest round in seconds.
+The program uses only the first release's API, so any release can run it. It stops at the first
+error. On exit it prints its release, the number of rounds, and the longest round in seconds.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ import time
 import filegrid
 
 PAUSE_SECONDS = 0.1
-"""Between two rounds: the nodes of the same machine have to restart meanwhile."""
+"""The pause between rounds, which leaves time for nodes on the same machine to restart."""
 
 
 def check(done: bool, what: str) -> None:

@@ -26,35 +26,35 @@ FILEGRID = (sys.executable, *COMMAND)
 
 
 def _kill_nodes(folder: Path) -> None:
-    """Those that run yet, of all grids below `folder`."""
+    """Kill the nodes that are still running in any grid under `folder`."""
     for pid_file in folder.rglob("*.pid"):
         with suppress(ValueError, psutil.NoSuchProcess):
             process = psutil.Process(int(pid_file.read_text()))
-            if str(pid_file) in process.cmdline():  # another may have got its number since
+            if str(pid_file) in process.cmdline():  # the process id may have been reused
                 process.kill()
 
 
 class RealGrid(SynchronousTestCase):
-    """Each test is one story, told in order: each step needs the one before it."""
+    """Base class for scenario tests on a real grid, in which each step builds on the last."""
 
     timeout = 240
 
     starts_cold = False
-    """Whether commands and nodes import for themselves, as users' do."""
+    """Whether commands and nodes start in a fresh interpreter, as they do for users."""
 
     def setUp(self) -> None:
         self.home = Path(self.mktemp()).resolve()
         self.files = Path(self.mktemp()).resolve()
         self.files.mkdir()
         self.environment = {**os.environ, "FILEGRID_GRID": str(self.home / "grid.toml")}
-        self.addCleanup(_kill_nodes, self.home.parents[1])  # where all folders of this test are
+        self.addCleanup(_kill_nodes, self.home.parents[1])  # the parent of all this test's folders
 
     def tearDown(self) -> None:
         if self.home.exists():
             self.filegrid("down", "--home", str(self.home))
 
     def python(self) -> str:
-        """For one more process in this environment."""
+        """Return the Python executable for a new process in this environment."""
         if self.starts_cold:
             return sys.executable
         return warm_python(self.environment.get("PYTHONPATH", ""))
@@ -72,7 +72,7 @@ class RealGrid(SynchronousTestCase):
         )
 
     def filegrid(self, *arguments: str, code: int = 0) -> str:
-        """Run the command; what it printed. Another exit code than `code` fails the test."""
+        """Run a command and return its output. Fail the test unless it exits with `code`."""
         process = self.begin(*arguments)
         out, err = process.communicate(timeout=120)
         self.assertEqual(process.returncode, code, f"{arguments}: {out}{err}")

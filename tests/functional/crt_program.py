@@ -1,4 +1,4 @@
-"""boto3's transfer client in C, run by the test of gateways: SOURCE BUCKET TARGET."""
+"""Upload and download with boto3's CRT transfer client. Arguments: SOURCE BUCKET TARGET."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from boto3 import crt
 from boto3.s3.transfer import TransferConfig
 
 source, bucket, target = sys.argv[1:]
-# One process of a machine has it at a time, and boto3 takes its other client without a word.
+# Only one process per machine can hold the lock; without it, boto3 silently uses another client.
 while crt.acquire_crt_s3_process_lock(crt.PROCESS_LOCK_NAME) is None:
     time.sleep(0.1)
 client = boto3.client("s3")

@@ -1,5 +1,5 @@
-"""What programs for tables do with a bucket; run by :mod:`tests.functional.test_programs` in an
-environment that has them.
+"""Use a bucket with pandas, s3fs, PyArrow and DuckDB. :mod:`tests.functional.test_programs` runs
+this in an environment that has them.
 
     python data_programs.py BUCKET
 """
@@ -40,7 +40,7 @@ def with_s3fs(bucket: str) -> None:
     assert files.ls(bucket) == [f"{bucket}/t.csv", f"{bucket}/tables"]
     data = os.urandom(2 * PART_BYTES + 4321)
     with files.open(f"{bucket}/parts", "wb", block_size=PART_BYTES) as file:
-        for start in range(0, len(data), 1_000_000):  # so that no two parts are of one length
+        for start in range(0, len(data), 1_000_000):  # so that the parts differ in length
             file.write(data[start : start + 1_000_000])
     with files.open(f"{bucket}/parts", "rb") as file:
         file.seek(PART_BYTES - 7)

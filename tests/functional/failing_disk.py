@@ -1,7 +1,7 @@
-"""A head's log and a chunk server's segments on an ext4 whose device fails and then loses power.
+"""Check a head's log and a chunk server's segments on ext4 across I/O errors and power loss.
 
-Run by :mod:`tests.functional.test_failed_sync` in a mount namespace of its own. The device is a
-loop device over a file in a small tmpfs: while that is full, what ext4 writes out fails.
+:mod:`tests.functional.test_failed_sync` runs this in a separate mount namespace. The device is a
+    loop device backed by a file in a small tmpfs, so writeback fails while the tmpfs is full.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ NO_DEVICE = 77
 MIB = 1024 * 1024
 
 JOURNAL_COMMITS = 200
-"""Of two blocks at least: more than a journal of 4 MiB has."""
+"""Enough commits, at two or more blocks each, to fill a 4 MiB journal."""
 
 
 def run(*command: str | Path) -> None:
@@ -44,7 +44,7 @@ def run(*command: str | Path) -> None:
 
 
 class Device:
-    """An ext4 at `folder`, and what is below it."""
+    """An ext4 file system mounted at `folder`, and its backing device."""
 
     def __init__(self, top: Path) -> None:
         self.folder = top / "disk"
@@ -57,7 +57,7 @@ class Device:
             file.truncate(256 * MIB)
         run("mkfs.ext4", "-q", "-F", "-b", "4096", "-J", "size=4", image)
         run("mount", "-o", "loop", image, self.folder)
-        # The device is to fail for data only: its file has a place for all of ext4's journal then.
+        # Allocate all of ext4's journal in the image, so that only data writes fail later.
         for _ in range(JOURNAL_COMMITS):
             replace_file(RealDisk(), str(self.folder / "any"), b"")
 
@@ -72,7 +72,7 @@ class Device:
 
     @contextmanager
     def after_power_loss(self) -> Iterator[Path]:
-        """The file system as the next start of the machine finds it."""
+        """Mount a copy of the file system as it would be after a power loss."""
         image = self._after.with_name("image")
         shutil.copyfile(self._small / "image", image)
         run("mount", "-o", "loop", image, self._after)
@@ -88,7 +88,7 @@ def entry(index: int, length: int = 10_000) -> EncodedEntry:
 
 
 def log_survives(device: Device) -> None:
-    """What was appended after a start that followed a failed sync is there after a power loss."""
+    """Check that entries appended after a failed sync and a restart survive a power loss."""
     path = str(device.folder / "log")
     log = Journal.open(RealDisk(), path)
     for index in (1, 2, 3):
@@ -112,7 +112,7 @@ def log_survives(device: Device) -> None:
 
 
 def killed(work: Callable[[], object]) -> None:
-    """Do it in a process that is then gone with all that it had open, and must not fail."""
+    """Run `work` in a child process that exits without cleanup, and assert that it succeeds."""
     child = os.fork()
     if not child:
         try:
@@ -125,8 +125,7 @@ def killed(work: Callable[[], object]) -> None:
 
 
 def small_chunks_survive(device: Device) -> None:
-    """A chunk whose sync failed is not found by the next start, though its server was killed before
-    it could take it back."""
+    """Check that a chunk whose sync failed is not loaded, even if it was never rolled back."""
     folder = str(device.folder)
     store = Store(RealDisk(), folder, grid_id="g", reserve_bytes=0)
     store.load()
@@ -147,10 +146,10 @@ def small_chunks_survive(device: Device) -> None:
 
 
 def state_survives(device: Device, *, in_wal: bool) -> None:
-    """A state that could not be synced says so at once; the next start goes on from what the disk
-    has, rolled forward from the log, and that is there after a loss of power.
+    """Check that a failed sync of the state is reported immediately, and that the state recovered
+    from the log survives a power loss.
 
-    :param in_wal: whether SQLite's own log is what could not be written, or else its database.
+    :param in_wal: whether the failing write is to SQLite's WAL rather than to its database file.
     """
     name = "failed-wal" if in_wal else "failed-database"
     path, disk, driver = str(device.folder / name), RealDisk(), Driver()
@@ -192,8 +191,7 @@ def state_survives(device: Device, *, in_wal: bool) -> None:
 
 
 def is_served_unwritten(device: Device) -> None:
-    """Large and small chunks are found on a file system that can only be read, and on one that is
-    full, though the last run ended in the middle of writing."""
+    """Check that chunks load from a read-only or full file system after an interrupted write."""
     folder, identity = str(device.folder / "served"), Identity("g", Role.CHUNK, "chunk-1")
     filler = device.folder / "filler"
 
@@ -227,7 +225,7 @@ def is_served_unwritten(device: Device) -> None:
         size, step = 0, 256 * MIB
         while step >= 4096:
             try:
-                os.posix_fallocate(file.fileno(), size, step)  # which writes nothing to the device
+                os.posix_fallocate(file.fileno(), size, step)  # writes no data to the device
                 size += step
             except OSError:
                 step //= 2
@@ -242,7 +240,7 @@ def main() -> None:
     except (OSError, subprocess.CalledProcessError) as error:
         print(error)
         sys.exit(NO_DEVICE)
-    is_served_unwritten(device)  # first: what has files open cannot be made read-only
+    is_served_unwritten(device)  # first, because open files prevent a read-only remount
     small_chunks_survive(device)
     log_survives(device)
     state_survives(device, in_wal=True)

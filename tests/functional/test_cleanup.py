@@ -1,4 +1,4 @@
-"""What functional tests leave behind: nothing that runs."""
+"""Test that functional tests leave no processes running."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.functional.case import RealGrid
 
 class Left(SynchronousTestCase):
     def process(self, *arguments: str) -> subprocess.Popen[bytes]:
-        """One that runs until it is killed."""
+        """Start a process that runs until it is killed."""
         program = "import signal; signal.pause()"
         process = subprocess.Popen([sys.executable, "-ISc", program, *arguments])
         self.addCleanup(process.wait)
@@ -22,8 +22,7 @@ class Left(SynchronousTestCase):
         return process
 
     def test_nodes(self) -> None:
-        """They end with their test, also where the grid cannot be stopped in good order; and no
-        process does that has the number of one that ended before."""
+        """Nodes are killed even if `down` fails, but a process that reused a node's id is not."""
         begin, begun = self.process, []
 
         class Story(RealGrid):

@@ -1,4 +1,4 @@
-"""The asynchronous client on a reactor that is not its own."""
+"""Test the asynchronous client on an application's own reactor."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.functional.case import RealGrid
 
 
 def held() -> set[object]:
-    """What keeps the reactor busy."""
+    """Return the reactor's readers, writers and timers."""
     loop: Any = reactor
     return {*loop.getReaders(), *loop.getWriters(), *loop.getDelayedCalls()}
 
@@ -25,17 +25,17 @@ class Guest(RealGrid, TestCase):
     shape = ("--heads", "1", "--health", "0", "--chunk-servers", "3")
 
     def test_leaves_nothing(self) -> None:
-        """Once it is closed there are no connections and no timers left."""
+        """A closed client leaves no connections or timers."""
         self.filegrid("up", "--home", str(self.home), *self.shape)
         return Deferred.fromCoroutine(self.use())  # type: ignore[return-value]  # trial waits
 
     async def use(self) -> None:
         grid_file = self.home / "grid.toml"
-        await deferLater(reactor, 0)  # from here on the reactor runs
+        await deferLater(reactor, 0)  # the reactor is running from here on
         before = held()
         client = await GridClient.connect(reactor, grid_file)
         data = random.Random(1).randbytes(400_000)
-        sizes = (100, 400_000) * 8  # some travel in parcels, others down a pipeline
+        sizes = (100, 400_000) * 8  # some are batched, others use a pipeline
         writing = [client.write_bytes(f"/{n}", data[:size]) for n, size in enumerate(sizes)]
         await gatherResults([Deferred.fromCoroutine(one) for one in writing])
         writer = await client.open("/0", "ab")

@@ -27,7 +27,7 @@ NAMES = [
     'f\\"',
     "g$dir/'`mark`",
 ]
-"""Each has an initial of its own."""
+"""File names, each with a distinct first letter."""
 
 TYPED = [
     *((f"stat {quote}/{name[0]}", f"/{name}") for name in NAMES[:-1] for quote in ("", "'", '"')),
@@ -48,7 +48,7 @@ script["list_grid"] = lambda _, folder, start: [n for n in names[folder] if n.st
 script["PATIENCE_SECONDS"] = 30
 script["main"]()
 """
-"""The completion script with a fixed listing in the place of a grid."""
+"""The completion script, with a fixed listing instead of a grid."""
 
 PROGRAMS = {
     "mark": ": >ran",

@@ -1,4 +1,4 @@
-"""What a real ext4 shows after a sync that failed, and what is left of it once the power fails."""
+"""Test recovery from a failed sync and a power loss on a real ext4 file system."""
 
 from __future__ import annotations
 
@@ -16,8 +16,7 @@ class FailedSync(SynchronousTestCase):
     timeout = 240
 
     def test_ext4(self) -> None:
-        """The log and small chunks are those that were synced, in a start after it and after a loss
-        of power."""
+        """The log and the small chunks match what was synced, after a restart and a power loss."""
         top = Path(self.mktemp()).resolve()
         top.mkdir()
         # Mounts end with the namespace, and loop devices with their mounts.

@@ -1,4 +1,4 @@
-"""Open files handed over for real, between two ends in one process."""
+"""Tests for passing real file descriptors between two ends in one process."""
 
 from __future__ import annotations
 
@@ -33,25 +33,25 @@ class LendingTests(TestCase):
     def borrow(self, where: str, token: bytes) -> Deferred[RealFile]:
         return deferToThread(self.lending.borrow, where, token)
 
-    async def test_hands_over(self) -> None:
-        """The borrower reads the file itself, even when its name is gone."""
+    async def test_passes_descriptor(self) -> None:
+        """The receiver can read the file directly, even after it is unlinked."""
         where, token = self.lend()
         self.path.unlink()
         file = await self.borrow(where, token)
         self.addCleanup(file.close)
         self.assertEqual(file.pread(4, 3), b"3456")
         self.assertIn(file.pread_cached(4, 3), (b"3456", None))
-        self.assertIsNone(file.pread_cached(20, 0))  # it is shorter than that
+        self.assertIsNone(file.pread_cached(20, 0))  # past the end of the file
 
     async def test_log(self) -> None:
-        """Nothing gets into the log that would make it a binary file to `grep`."""
+        """The log contains no NUL bytes, which would make `grep` treat it as binary."""
         with capturedLogs() as events:
             (await self.borrow(*self.lend())).close()
             await self.lending.stop()
         self.assertNotIn("\0", "".join(map(formatEvent, events)))
 
     async def test_once(self) -> None:
-        """A token is good once, and a guessed one never."""
+        """A token works only once, and a guessed token never works."""
         where, token = self.lend()
         (await self.borrow(where, token)).close()
         for wrong in (token, bytes(16)):
@@ -59,16 +59,16 @@ class LendingTests(TestCase):
                 await self.borrow(where, wrong)
 
     async def test_expires(self) -> None:
-        """A file that nobody fetches is closed."""
+        """A descriptor that is not fetched in time is closed."""
         with mock.patch.object(fd_passing, "LENT_SECONDS", 0.0):
             where, token = self.lend()
         with self.assertRaises(OSError):
-            await self.borrow(where, bytes(16))  # a turn or two of the reactor
+            await self.borrow(where, bytes(16))  # lets the reactor run its timers
         with self.assertRaises(OSError):
             await self.borrow(where, token)
 
     async def test_only_files(self) -> None:
-        """A pipe, from which a read could wait for ever, is not taken for a chunk."""
+        """The receiver rejects a pipe, on which a read could block forever."""
         reading, writing = os.pipe()
         self.addCleanup(os.close, writing)
         where, token = self.lending.lend(RealFile(reading))
@@ -76,7 +76,7 @@ class LendingTests(TestCase):
             await self.borrow(where, token)
 
     def test_bounded(self) -> None:
-        """Above a number of files that wait, no more are lent."""
+        """Offering more than MAX_LENT pending descriptors raises Busy."""
         with mock.patch.object(fd_passing, "MAX_LENT", 1):
             self.lend()
             self.assertRaises(Busy, self.lend)

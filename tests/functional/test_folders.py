@@ -1,4 +1,4 @@
-"""Folders of this machine into a grid of real processes, and back."""
+"""Tests for copying local folders to a real grid and back."""
 
 from __future__ import annotations
 
@@ -14,12 +14,12 @@ from tests.functional.case import CHUNK_BYTES, COMMAND, MIB, RealGrid
 OLD = 1_000_000_000
 
 STAT = "find . -mindepth 1 -printf '%P %M %T@ %l\\0' | sort -z"
-"""Path, kind and permissions, time, and where links lead, of everything."""
+"""A command that prints the path, type, permissions, mtime and link target of every entry."""
 
 SAVES_AT_ONCE = (
     "from filegrid.client.write import resumable; resumable.MIN_CHECKPOINT_SECONDS = 0; "
 )
-"""A file that is sent within a second is else not saved before it is whole."""
+"""Code that disables the checkpoint interval, so that a fast upload still saves progress."""
 
 
 class Folders(RealGrid):
@@ -43,9 +43,11 @@ class Folders(RealGrid):
     def looks(self, folder: Path) -> bytes:
         return subprocess.run(STAT, shell=True, cwd=folder, capture_output=True, check=True).stdout
 
-    def test_story(self) -> None:
-        """A folder comes back the same to `diff` and to `stat`; a second run moves nothing, and
-        one after a download that was killed mends what is left of it."""
+    def test_round_trip(self) -> None:
+        """A folder round-trips with identical contents and attributes.
+
+        A second run transfers nothing, and a run after a killed download completes it.
+        """
         self.up()
         self.fill()
         self.filegrid("put", "-r", str(self.files), "/copy")
@@ -76,14 +78,16 @@ class Folders(RealGrid):
         self.assertSame(back / "larger", self.files / "larger")
 
     def version_of(self, path: str) -> int:
-        """Servers may verify its replicas meanwhile, and what else `stat` says changes then."""
+        """Return the file's version, which unlike other `stat` fields is unaffected by
+        scrubbing.
+        """
         return int(json.loads(self.filegrid("stat", path, "--json"))["version"])
 
     def chunk_ids(self, path: str) -> list[str]:
         return [one["id"] for one in json.loads(self.filegrid("stat", path, "--json"))["chunks"]]
 
     def test_killed(self) -> None:
-        """What an upload has sent of a large file, when it is killed, is not sent again."""
+        """A killed upload of a large file resumes without resending its saved chunks."""
         self.up()
         self.make_file("large", 64 * CHUNK_BYTES + 1)
         command = ["-c", SAVES_AT_ONCE + COMMAND[1], "sync", str(self.files), "grid:/copy"]

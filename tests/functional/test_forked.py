@@ -1,4 +1,4 @@
-"""Workers that are forked from a process which uses a grid: multiprocessing, gunicorn, PyTorch."""
+"""Test workers forked from a connected process, as by multiprocessing, gunicorn or PyTorch."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ PROGRAM = """
 
 class Workers(RealGrid):
     def test_fork(self) -> None:
-        """Each connects for itself, and is told so where it does not; its parent goes on."""
+        """A child that uses the parent's client is told to reconnect, and the parent is
+        unaffected.
+        """
         shape = ("--heads", "1", "--health", "0", "--chunk-servers", "3")
         self.filegrid("up", "--home", str(self.home), *shape)
         done = subprocess.run(

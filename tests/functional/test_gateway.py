@@ -1,4 +1,4 @@
-"""Programs that know nothing of FileGrid use a grid through its gateway."""
+"""Test the gateway with standard HTTP and S3 clients."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Gateway(RealGrid):
     starts_cold = True
 
     def environ(self) -> dict[str, str]:
-        """What a shell knows once it has read the files that `up` wrote."""
+        """Return the environment of a shell that has sourced the files written by `up`."""
         files = f"'{self.home}/web.env'; . '{self.home}/s3.env'"
         said = subprocess.check_output(["sh", "-c", f"set -a; . {files}; env -0"], text=True)
         return dict(line.partition("=")[::2] for line in said.split("\0"))
@@ -42,7 +42,7 @@ class Gateway(RealGrid):
         return found
 
     def use_s3(self, data: bytes) -> None:
-        """As boto3 does with its defaults: in parts, with checksums, and by links."""
+        """Use boto3 with its defaults: multipart transfers, checksums and presigned URLs."""
         environ = self.environ()
         client = boto3.client(
             "s3",
@@ -69,7 +69,7 @@ class Gateway(RealGrid):
             self.assertEqual(answer.read(), data)
 
     def use_crt(self) -> None:
-        """As boto3 does where it is told to leave transfers to its client in C."""
+        """Upload and download with boto3's CRT transfer client."""
         source, target = self.make_file("source", 20 * MIB + 7), self.files / "target"
         environ = self.environ()
         environ |= {"SSL_CERT_FILE": environ["AWS_CA_BUNDLE"], "AWS_EC2_METADATA_DISABLED": "true"}
@@ -78,7 +78,7 @@ class Gateway(RealGrid):
         self.assertSame(source, target)
 
     def test_up(self) -> None:
-        """`up` starts a gateway and leaves what programs need to use it, also the next time."""
+        """`up` starts a gateway and writes client settings that stay valid across a restart."""
         small = ("--heads", "1", "--health", "1", "--chunk-servers", "1")
         self.filegrid("up", "--home", str(self.home), *small)
         data = os.urandom(3 * MIB)

@@ -12,7 +12,9 @@ from tests.functional.case import MIB, RealGrid
 
 class LifeOfAGrid(RealGrid):
     def test_life_of_a_grid(self) -> None:
-        """Files survive chunk servers killed under load, a killed head, damage, and down and up."""
+        """Files survive killed chunk servers under load, a killed head, corruption and a
+        restart.
+        """
         self.up()
         big = self.make_file("big", 48 * MIB + 12345)
         empty = self.make_file("empty", 0)
@@ -34,7 +36,7 @@ class LifeOfAGrid(RealGrid):
         self.filegrid("put", str(empty), "/empty")
         self.until_clean(30)
 
-        # Down to two good servers of four while a download runs.
+        # Only two of the four servers remain during a download.
         download = self.begin("get", "/big", str(self.files / "big.out"))
         time.sleep(0.3)
         self.node("kill", "chunk-3")
@@ -45,7 +47,7 @@ class LifeOfAGrid(RealGrid):
         self.node("start", "chunk-3")
         self.until_clean(30)
 
-        # The head is killed under a waiting client, and comes back.
+        # A client waits while the head is killed and restarted.
         self.node("kill", "head-1")
         waiting = self.begin("get", "-r", "/tree", str(self.files / "tree.out"))
         self.node("start", "head-1")
@@ -56,7 +58,7 @@ class LifeOfAGrid(RealGrid):
             (compared.left_only, compared.right_only, compared.diff_files), ([], [], [])
         )
 
-        # A replica rots.
+        # Corrupt a replica.
         stat = json.loads(self.filegrid("stat", "/big", "--json"))
         replica = stat["chunks"][0]["replicas"][0]
         rotten = self.home / "nodes" / replica["server"] / replica["file"]
@@ -69,7 +71,7 @@ class LifeOfAGrid(RealGrid):
         self.until_clean(30)
         self.assertTrue(list((self.home / "nodes" / replica["server"] / "quarantine").iterdir()))
 
-        # A certificate that was revoked opens nothing any more, and the next one does.
+        # A revoked certificate is rejected, and its renewal is accepted.
         home, ann = ("--home", str(self.home)), self.home / "ann.toml"
         self.filegrid("ca", "issue", "client", "ann", *home)
         ann.write_text((self.home / "grid.toml").read_text().replace("client.pem", "ann.pem"))
@@ -79,7 +81,7 @@ class LifeOfAGrid(RealGrid):
         self.filegrid("ca", "renew", str(self.home / "certificates" / "ann.pem"), *home)
         self.filegrid("ls", "/", "--grid", str(ann))
 
-        # Everything is still there after a night.
+        # All data survives a full restart.
         self.filegrid("down", "--home", str(self.home))
         self.up()
         self.filegrid("get", "/big", str(self.files / "big.again"))

@@ -1,4 +1,4 @@
-"""A real grid whose heads or health nodes die, more of them than it can do without."""
+"""Test a real grid that loses a majority of its heads or health nodes."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class MajorityLost(RealGrid):
         )
 
     def fails(self, *arguments: str) -> str:
-        """Run what the grid cannot do now; the one line that says so."""
+        """Run a command that must fail, and return its one-line error."""
         process = self.begin("--timeout", "2", *arguments)
         _, err = process.communicate(timeout=60)
         self.assertEqual(process.returncode, 5, err)
@@ -46,9 +46,12 @@ class MajorityLost(RealGrid):
             time.sleep(0.2)
 
     def test_heads_and_health_nodes(self) -> None:
-        """A leader that was stopped past its lease goes on as a standby. Without health nodes the
-        heads fail over all the same. With two of three heads dead every change is refused in time,
-        with what to do; one comes back, and all is there and goes on."""
+        """The grid fails over while it has a quorum of heads, and recovers after losing it.
+
+        A leader that is paused past its lease returns as a standby. Failover works without health
+        nodes. With two of three heads down, changes fail promptly with advice. When one head
+        returns, no data is missing.
+        """
         self.up()
         file = self.make_file("file", 300_000)
         stopped = self.status()["leader"]
@@ -74,7 +77,7 @@ class MajorityLost(RealGrid):
             said = self.fails(*arguments)
             self.assertIn("the grid has no leader", said)
             self.assertIn("a majority of the heads must be running", said)
-            self.assertEqual(said.count("127.0.0.1:"), 2)  # those that are down
+            self.assertEqual(said.count("127.0.0.1:"), 2)  # the heads that are down
         self.assertLess(time.monotonic() - begun, 30)
         self.assertIn("there is no leader", self.fails("status"))
 

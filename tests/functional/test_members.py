@@ -19,7 +19,7 @@ class Growing(RealGrid):
         self.operator = ("--grid", str(self.home / "operator.toml"))
 
     def join(self, role: str, name: str) -> None:
-        """A node as on another machine: by invitation, and started as that says."""
+        """Join a node by invitation, and start it with the command that `join` prints."""
         token = self.filegrid("invite", role, name, *self.operator).strip()
         home = self.files / name
         with socket.socket() as probe:
@@ -35,7 +35,7 @@ class Growing(RealGrid):
         subprocess.run([warm_python(), *TWISTD[1:], *log, *service], check=True, timeout=60)
 
     def address(self, name: str) -> str:
-        """As `status` tells it, once the head has told the leader that it is there."""
+        """Wait until the head appears in `status`, and return its address."""
         deadline_at = time.monotonic() + 20
         while time.monotonic() < deadline_at:
             for head in self.status()["heads"]:
@@ -45,7 +45,7 @@ class Growing(RealGrid):
         raise AssertionError(f"{name} is not there")
 
     def test_one_to_three(self) -> None:
-        """Two heads are added, the first is removed and killed, and the grid has all its files."""
+        """All files survive adding two heads and then removing and killing the first."""
         self.filegrid(
             *("up", "--home", str(self.home), "--heads", "1", "--health", "1"),
             *("--chunk-servers", "2"),
@@ -75,6 +75,6 @@ class Growing(RealGrid):
         self.assertEqual(
             sorted(one["name"] for one in self.status()["heads"]), ["head-2", "head-3"]
         )
-        self.filegrid("put", str(file), "/again", "--replication", "3")  # also where one joined
+        self.filegrid("put", str(file), "/again", "--replication", "3")  # needs the new server
         self.filegrid("get", "/file", str(self.files / "out"))
         self.assertSame(file, self.files / "out")

@@ -1,4 +1,4 @@
-"""Mutual TLS, really spoken, over transports in memory."""
+"""Tests for real mutual TLS handshakes over in-memory transports."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ PEER = IPv4Address("TCP", "10.0.0.9", 40000)
 
 
 class Application(Protocol):
-    """Remembers what it saw."""
+    """A protocol that records received data and the disconnection reason."""
 
     def __init__(self, identity: Identity) -> None:
         self.identity = identity
@@ -67,7 +67,7 @@ class Application(Protocol):
 
 @implementer(IOpenSSLClientConnectionCreator)
 class Foreign:
-    """A client of somebody else's making."""
+    """A TLS client that does not use FileGrid's code."""
 
     def __init__(self, context: SSL.Context) -> None:
         self.context = context
@@ -116,14 +116,14 @@ class Case(SynchronousTestCase):
         return side, *wires
 
     def meet(self) -> tuple[Application, Application, Wire, Wire]:
-        """The client's and the server's end, and the wires from them."""
+        """Connect, and return the client and server protocols and their transports."""
         side, near, far = self.call("alice")
         client = self.successResultOf(side.up)
         assert isinstance(client, Application)
         return client, self.built[-1], near, far
 
     def foreigner(self, context: SSL.Context) -> list[str]:
-        """What the log says when such a client calls."""
+        """Connect a third-party client with `context`, and return the logged refusals."""
         factory = TLSMemoryBIOFactory(
             Foreign(context), True, Factory.forProtocol(Protocol), self.clock
         )
@@ -138,7 +138,7 @@ def _papers_of(name: str | Credentials) -> Credentials:
 
 
 def reasons(events: Sequence[LogEvent]) -> list[str]:
-    """Who was refused and why, each line as the log has it."""
+    """Return the address and reason of each logged refusal."""
     return [f"{event['address']} {event['reason']}" for event in events if "reason" in event]
 
 
@@ -151,7 +151,7 @@ class AcceptedTests(Case):
         self.assertEqual(client.tls.getHandle().get_protocol_version_name(), "TLSv1.3")
 
     def test_memoryview(self) -> None:
-        """A memoryview arrives intact, and its buffer may be used again once all is sent."""
+        """A memoryview arrives intact, and its buffer can be reused once it has been sent."""
         client, server, *wires = self.meet()
         buffer = bytearray(bytes(range(256)) * 1200)
         expected = bytes(buffer)
@@ -162,14 +162,14 @@ class AcceptedTests(Case):
         self.assertEqual(bytes(server.received), expected + b"tail")
 
     def test_write_at_once(self) -> None:
-        """Small writes go out without waiting for the clock."""
+        """Small writes are sent without waiting for a timer."""
         client, server, *wires = self.meet()
         server.tls.write(b"x")
         pump(*wires)
         self.assertEqual(client.received, b"x")
 
-    def test_early_words(self) -> None:
-        """What a peer sends together with the end of its handshake is not lost."""
+    def test_data_sent_with_handshake(self) -> None:
+        """Data that arrives with the last handshake message is delivered."""
         side = ClientSide(credentials("alice"), Eager, self.clock, Slabs(), "head-1:7000")
         pump(*join(side.buildProtocol(None), self.accept()))
         self.assertEqual(self.built[0].received, b"hello")
@@ -187,7 +187,7 @@ class AcceptedTests(Case):
         self.assertEqual(len(server.received), 2 * FULL_BYTES)
 
     def test_reading_stops(self) -> None:
-        """A protocol that pauses its transport stops the reading from the peer."""
+        """Pausing the transport stops reading from the peer."""
         client, server, near, far = self.meet()
         server.tls.pauseProducing()
         client.tls.write(b"later")
@@ -197,8 +197,8 @@ class AcceptedTests(Case):
         pump(near, far)
         self.assertEqual(server.received, b"later")
 
-    def test_orderly_end(self) -> None:
-        """loseConnection delivers what was written, and ends both sides cleanly."""
+    def test_clean_close(self) -> None:
+        """loseConnection delivers pending data and closes both sides cleanly."""
         client, server, *wires = self.meet()
         client.tls.write(b"last")
         client.tls.loseConnection()
@@ -209,7 +209,7 @@ class AcceptedTests(Case):
             self.assertTrue(end.lost.check(ConnectionDone))
 
     def test_abort(self) -> None:
-        """abortConnection ends both sides at once."""
+        """abortConnection closes both sides immediately."""
         client, server, *wires = self.meet()
         client.tls.abortConnection()
         pump(*wires)
@@ -217,12 +217,12 @@ class AcceptedTests(Case):
         self.assertIsNotNone(server.lost)
 
     def test_no_deadline_after(self) -> None:
-        """A connection that is up is not dropped for being quiet, and leaves no timer."""
+        """An established connection has no idle timer."""
         self.meet()
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def test_renewal(self) -> None:
-        """A renewed certificate is shown to the next peer, without a restart."""
+        """A renewed certificate is presented to the next peer without a restart."""
         file = Path(self.mktemp())
         shutil.copyfile(folder() / "head-1.pem", file)
         self.server = self.serve(Credentials(file, folder() / "ours" / "ca.pem"))
@@ -235,7 +235,7 @@ class AcceptedTests(Case):
 
 
 class ResumedTests(Case):
-    """The next connection goes on with the session of the one before."""
+    """Tests for TLS session resumption."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -244,7 +244,7 @@ class ResumedTests(Case):
         self.server = self.serve(self.papers("head-1"))
 
     def papers(self, name: str) -> Credentials:
-        """Renewable, and with a calendar of their own."""
+        """Return renewable credentials whose clock the test can advance."""
         file = Path(self.mktemp())
         shutil.copyfile(folder() / f"{name}.pem", file)
         return Credentials(
@@ -254,7 +254,7 @@ class ResumedTests(Case):
         )
 
     def once(self, *, abort: bool = False) -> tuple[bool, Failure]:
-        """Connect and end it: whether that was a resumed session, and how it ended for us."""
+        """Connect and disconnect. Return whether the session was resumed, and the close reason."""
         side, *wires = self.call(self.alice)
         client = self.successResultOf(side.up)
         assert isinstance(client, Application)
@@ -269,26 +269,26 @@ class ResumedTests(Case):
         return resumed, client.lost
 
     def test_resumed(self) -> None:
-        """Neither end signs anything, and both know whom they meet."""
+        """Later connections resume the session, and both ends still know the peer's identity."""
         self.assertEqual([self.once()[0] for _ in range(3)], [False, True, True])
         self.assertEqual([end.identity.name for end in self.built], ["alice"] * 3)
-        # By which a revoked certificate is known, also in a session that it began.
+        # Revocation checks need `valid_from`, so a resumed session must carry it too.
         (valid_from,) = {end.identity.valid_from for end in self.built}
         self.assertGreater(valid_from, 0)
 
-    def test_after_trouble(self) -> None:
-        """A connection that broke off leaves no session."""
+    def test_not_resumed_after_abort(self) -> None:
+        """The session of an aborted connection is not resumed."""
         self.once()
         self.assertEqual([self.once(abort=True)[0], self.once()[0]], [True, False])
 
     def test_other_server(self) -> None:
-        """A server that does not know the session makes a new one."""
+        """A server that does not know the session performs a full handshake."""
         self.once()
         self.server = self.serve("head-1")
         self.assertEqual([self.once()[0], self.once()[0]], [False, True])
 
     def test_renewed(self) -> None:
-        """A renewed certificate is shown at once, by whichever end has it."""
+        """Renewing the certificate of either end forces a full handshake."""
         for ours in (self.alice, self.server.credentials):
             self.once()
             Authority.load(folder() / "ours").renew(ours.certificate_file)
@@ -296,8 +296,11 @@ class ResumedTests(Case):
             self.assertEqual([self.once()[0], self.once()[0]], [False, True])
 
     def test_expired(self) -> None:
-        """Whoever's certificate has expired is dropped, though the session was begun in time; the
-        next connection begins anew, so that OpenSSL tells him why."""
+        """A resumed session with an expired client certificate is dropped.
+
+        The next connection uses a full handshake, so that OpenSSL can report the reason to the
+        client.
+        """
         self.once()
         self.years_later.add("head-1")
         with capturedLogs() as events:
@@ -308,7 +311,7 @@ class ResumedTests(Case):
         self.assertFalse(self.once()[0])
 
     def test_expired_server(self) -> None:
-        """Nor does a client go on with a server whose certificate has expired."""
+        """A client does not resume a session with a server whose certificate has expired."""
         self.once()
         self.years_later.add("alice")
         side, *_ = self.call(self.alice)
@@ -322,7 +325,7 @@ class Eager(Application):
 
 
 class RefusedClientTests(Case):
-    """The server builds nothing for these, and says once why."""
+    """Tests that the server builds no protocol for a rejected client, and logs the reason once."""
 
     def assert_refused(self, found: list[str], why: str) -> None:
         self.assertEqual(len(found), 1, found)
@@ -330,11 +333,11 @@ class RefusedClientTests(Case):
         self.assertIn(why, found[0])
 
     def test_unknown_authority(self) -> None:
-        """A certificate of another authority, though that has our grid's id."""
+        """A certificate from another authority is rejected, even with the same grid id."""
         self.assert_refused(self.foreigner(credulous_stranger()), "unknown authority")
 
     def test_expired(self) -> None:
-        """A certificate that has expired; its holder learns it when the connection ends."""
+        """An expired certificate is rejected, and the client gets the reason on disconnection."""
         with capturedLogs() as events:
             side, *_ = self.call("old")
         self.assert_refused(reasons(events), "has expired")
@@ -345,21 +348,21 @@ class RefusedClientTests(Case):
         self.assertIn("rejected our certificate", str(client.lost.value))
 
     def test_nameless(self) -> None:
-        """A certificate of our authority that does not name a role."""
+        """A certificate from our authority is rejected if it names no role."""
         self.assert_refused(self.foreigner(nameless()), "does not name a role")
 
     def test_no_certificate(self) -> None:
-        """A TLS client that shows no certificate."""
+        """A client that presents no certificate is rejected."""
         self.assert_refused(self.foreigner(SSL.Context(SSL.TLS_METHOD)), "presented no certificate")
 
     def test_tls_1_2(self) -> None:
-        """A client that speaks TLS 1.2 at most."""
+        """A client that does not support TLS 1.3 is rejected."""
         context = SSL.Context(SSL.TLS_METHOD)
         context.set_max_proto_version(SSL.TLS1_2_VERSION)
         self.assert_refused(self.foreigner(context), "the TLS 1.3 connection failed")
 
     def test_not_admitted(self) -> None:
-        """A peer that the application itself refuses, with the application's reason."""
+        """A rejection by the application is logged with the application's reason."""
 
         def build(identity: Identity) -> Application:
             raise NotPermitted("heads only", str(identity))
@@ -371,7 +374,7 @@ class RefusedClientTests(Case):
         self.assertTrue(near.aborted or near.closing)
 
     def test_hung_up(self) -> None:
-        """A peer that hangs up before it has said anything."""
+        """A peer that disconnects before sending anything is logged and leaves no timer."""
         with capturedLogs() as events:
             near, far = join(Protocol(), self.accept())
             near.loseConnection()
@@ -382,7 +385,7 @@ class RefusedClientTests(Case):
     @given(st.lists(st.binary(min_size=1, max_size=80), min_size=1, max_size=4))
     @settings(max_examples=50, deadline=None, database=None)
     def test_garbage(self, pieces: list[bytes]) -> None:
-        """Any bytes that are not TLS, at the handshake's deadline at the latest."""
+        """A peer that sends non-TLS bytes is dropped by the handshake deadline."""
         with capturedLogs() as events:
             near, far = join(Protocol(), self.accept())
             for piece in pieces:
@@ -395,7 +398,7 @@ class RefusedClientTests(Case):
         self.assertEqual((self.built, self.clock.getDelayedCalls()), ([], []))
 
     def test_silent(self) -> None:
-        """A silent peer is dropped at the deadline; another is served meanwhile and stays."""
+        """A silent peer is dropped at the deadline, without affecting another peer."""
         with capturedLogs() as events:
             near, far = join(Protocol(), self.accept())
             _, served, *_ = self.meet()
@@ -408,8 +411,7 @@ class RefusedClientTests(Case):
         self.assert_refused(reasons(events), "did not finish within 10 s")
 
     def test_too_many(self) -> None:
-        """Above the limit of pending handshakes a peer is not let in, until one has gone; one host
-        cannot keep others out."""
+        """Pending handshakes are limited per host and in total, and a closed one frees its slot."""
         waiting = [join(Protocol(), self.accept()) for _ in range(MAX_HANDSHAKES_PER_HOST)]
         with capturedLogs() as events:
             self.assertIsNone(self.server.buildProtocol(PEER))
@@ -422,8 +424,8 @@ class RefusedClientTests(Case):
         pump(*waiting[0])
         self.meet()
 
-    def test_not_all_told(self) -> None:
-        """Strangers cannot fill the log; after a while it tells of them again."""
+    def test_refusal_log_is_rate_limited(self) -> None:
+        """Refusals are logged at a limited rate, and logging resumes after the interval."""
         for _ in range(2):
             with capturedLogs() as events:
                 for _ in range(3 * MAX_LOGGED):
@@ -434,7 +436,7 @@ class RefusedClientTests(Case):
             self.clock.advance(LOG_INTERVAL_SECONDS)
 
     def test_close(self) -> None:
-        """Closing drops the handshakes that go on, and leaves alone what is up."""
+        """Closing the server aborts pending handshakes but not established connections."""
         _, served, *_ = self.meet()
         _, far = join(Protocol(), self.accept())
         self.server.close()
@@ -443,7 +445,7 @@ class RefusedClientTests(Case):
 
 
 class RefusedServerTests(Case):
-    """The client's connection fails with what is wrong, and where."""
+    """Tests that a failed client connection reports the address and the cause."""
 
     def failure(self, side: ClientSide, kind: type[GridError]) -> str:
         text = str(self.failureResultOf(side.up, kind).value)
@@ -451,26 +453,26 @@ class RefusedServerTests(Case):
         return text
 
     def test_unknown_authority(self) -> None:
-        """A server of another authority."""
+        """A server with a certificate from another authority is rejected."""
         self.server = self.serve("stranger")
         side, *_ = self.call("alice")
         self.assertIn("unknown authority", self.failure(side, NotPermitted))
         self.assertEqual(self.built, [])
 
     def test_expired(self) -> None:
-        """A server whose certificate has expired, with what to do."""
+        """A server with an expired certificate is rejected, with advice to renew it."""
         self.server = self.serve("old")
         side, *_ = self.call("alice")
         self.assertIn("has expired; renew it", self.failure(side, NotPermitted))
 
     def test_user_posing_as_node(self) -> None:
-        """A user's certificate does not serve."""
+        """A server that presents a user's certificate is rejected."""
         self.server = self.serve("alice")
         side, *_ = self.call("head-1")
         self.assertIn("may not act as a server", self.failure(side, NotPermitted))
 
     def test_not_tls(self) -> None:
-        """Something that speaks another protocol."""
+        """Connecting to a non-TLS server raises Unavailable."""
         side = ClientSide(credentials("alice"), Application, self.clock, Slabs(), "head-1:7000")
         near, far = join(side.buildProtocol(None), Protocol())
         far.write(b"220 mail.example ESMTP\r\n")
@@ -478,7 +480,7 @@ class RefusedServerTests(Case):
         self.assertIn("the TLS 1.3 connection failed", self.failure(side, Unavailable))
 
     def test_closed(self) -> None:
-        """A server that closes the connection at once."""
+        """Connecting to a server that closes immediately raises Unavailable."""
         side = ClientSide(credentials("alice"), Application, self.clock, Slabs(), "head-1:7000")
         near, far = join(side.buildProtocol(None), Protocol())
         far.loseConnection()
@@ -486,7 +488,7 @@ class RefusedServerTests(Case):
         self.assertIn("closed the connection", self.failure(side, Unavailable))
 
     def test_refused_by_application(self) -> None:
-        """A node other than the one that was meant."""
+        """The application can reject a node other than the one it meant to reach."""
 
         def build(identity: Identity) -> Application:
             raise NotPermitted(f"this is {identity}, not head-2", "head-1:7000")

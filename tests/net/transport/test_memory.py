@@ -1,5 +1,4 @@
-"""A process that may have no memory which is writable and executable, as under systemd's
-MemoryDenyWriteExecute or SELinux."""
+"""Test TLS with writable executable memory forbidden, as by MemoryDenyWriteExecute or SELinux."""
 
 from __future__ import annotations
 
@@ -12,13 +11,13 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 PR_SET_MDWE, PR_MDWE_REFUSE_EXEC_GAIN = 65, 1
-"""See prctl(2); Linux has them since 6.3."""
+"""Constants from prctl(2), available since Linux 6.3."""
 
 UNSUPPORTED = 77
 
 
 def main(test: str) -> None:
-    """Run a test without such memory."""
+    """Forbid writable executable memory, then run `test`."""
     if ctypes.CDLL(None).prctl(PR_SET_MDWE, PR_MDWE_REFUSE_EXEC_GAIN, 0, 0, 0):
         sys.exit(UNSUPPORTED)
     from twisted.scripts.trial import run
@@ -29,7 +28,7 @@ def main(test: str) -> None:
 
 class Protected(SynchronousTestCase):
     def test_handshake(self) -> None:
-        """Both ends of a connection judge each other all the same."""
+        """Both ends verify each other without writable executable memory."""
         tests = "tests.net.transport.test_handshake.AcceptedTests.test_identities"
         call = f"from tests.net.transport.test_memory import main; main({tests!r})"
         done = subprocess.run(

@@ -1,4 +1,4 @@
-"""The network over a reactor in memory: ports, attempts and their deadlines."""
+"""Tests for listening, connecting and connect timeouts, on an in-memory reactor."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class Application(Protocol):
 
 
 def accept(reactor: MemoryReactorClock) -> IProtocol:
-    """The listening port's protocol for a new connection."""
+    """Return the listener's protocol for a new connection."""
     protocol = reactor.tcpServers[0][1].buildProtocol(IPv4Address("TCP", "10.0.0.9", 40000))
     assert protocol is not None
     return protocol
@@ -38,27 +38,28 @@ def accept(reactor: MemoryReactorClock) -> IProtocol:
 
 class ListenTests(SynchronousTestCase):
     def test_port(self) -> None:
-        """A listener says where it listens, and closing it gives up the port."""
+        """A listener reports its address, and closing it aborts pending handshakes."""
         reactor = MemoryReactorClock()
         network = TlsNetwork(reactor, credentials("head-1"), reactor)
         listener = self.successResultOf(network.listen(HEAD, Application))
-        self.assertEqual(listener.address, Address("0.0.0.0", 7000))  # all that MemoryReactor says
+        # MemoryReactor always reports this
+        self.assertEqual(listener.address, Address("0.0.0.0", 7000))
         port, _, _, interface = reactor.tcpServers[0]
         self.assertEqual((port, interface), (7000, "10.0.0.1"))
         _, far = join(Protocol(), accept(reactor))
         self.assertIsNone(self.successResultOf(listener.close()))
         self.assertTrue(far.aborted)
 
-    def test_taken(self) -> None:
-        """A port that is taken is named, with what to do about it."""
+    def test_port_in_use(self) -> None:
+        """The error for a port in use names the port and suggests a fix."""
         self.assertIn("port 7000 is already in use; ", self.refusal(errno.EADDRINUSE))
 
     def test_not_allowed(self) -> None:
-        """A port below 1024 says what it needs."""
+        """The error for a privileged port states that it requires root."""
         self.assertIn("port 7000 requires root", self.refusal(errno.EACCES))
 
-    def test_other_trouble(self) -> None:
-        """Any other trouble is passed on in the system's words."""
+    def test_other_listen_error(self) -> None:
+        """Other listen errors include the operating system's message."""
         self.assertIn("Cannot assign", self.refusal(errno.EADDRNOTAVAIL))
 
     def refusal(self, code: int) -> str:
@@ -79,14 +80,14 @@ class ConnectTests(SynchronousTestCase):
         return self.network.connect(Address(host, 7000), Application, timeout_seconds=5)
 
     def attempt(self) -> Any:
-        """The client factory that waits for its TCP connection."""
+        """Return the client factory of the pending connection attempt."""
         return self.reactor.tcpClients[-1][2]
 
     def answer(self, server: IProtocol) -> tuple[Wire, Wire]:
         return join(self.attempt().buildProtocol(IPv4Address("TCP", "10.0.0.1", 7000)), server)
 
     def test_up(self) -> None:
-        """Fires with the built protocol, connected, once both have shown who they are."""
+        """`connect` fires with the connected protocol after mutual authentication."""
         up = self.connect()
         wires = self.answer(accept(self.reactor))
         self.assertNoResult(up)
@@ -99,26 +100,28 @@ class ConnectTests(SynchronousTestCase):
         self.assertFalse(wires[0].closing)
 
     def test_ipv6(self) -> None:
-        """An IPv6 address is dialled as one."""
+        """An IPv6 address is passed to the reactor unchanged."""
         self.connect("::1").addErrback(lambda _: None)
         self.assertEqual(self.reactor.tcpClients[-1][:2], ("::1", 7000))
 
-    def test_nobody(self) -> None:
-        """A refused connection says so, and to whom."""
+    def test_connection_refused(self) -> None:
+        """The error for a refused connection gives the address and the cause."""
         up = self.connect()
         self.attempt().clientConnectionFailed(None, Failure(ConnectionRefusedError()))
         text = str(self.failureResultOf(up, Unavailable).value)
         self.assertEqual(text, "10.0.0.1:7000: connection refused; check that the node is running")
 
     def test_no_connection(self) -> None:
-        """The time to connect is bounded."""
+        """A connection attempt fails at its timeout."""
         up = self.connect()
         self.reactor.advance(5)
         text = str(self.failureResultOf(up, Unavailable).value)
         self.assertEqual(text, "10.0.0.1:7000: the connection timed out after 5 s")
 
     def test_no_handshake(self) -> None:
-        """The same time bounds the handshake; a peer that only accepts is left."""
+        """The connect timeout includes the handshake, and the connection is aborted when it
+        expires.
+        """
         up = self.connect()
         self.reactor.advance(3)
         near, _ = self.answer(Protocol())

@@ -1,4 +1,4 @@
-"""A door that lets in programs without a certificate, and nobody with a wrong one."""
+"""Tests for the public listener, which accepts no client certificate or a valid one."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.net.sockets import Turner, attach, pair
 
 
 class Greeter(Protocol):
-    """Says who it is told to speak with."""
+    """A protocol that sends the peer's address and identity."""
 
     def __init__(self, peer: str, identity: Identity | None) -> None:
         self.greeting = f"{peer} {identity}".encode()
@@ -42,7 +42,7 @@ class PublicTests(SynchronousTestCase):
         self.side = PublicSide(credentials, lambda *who: self.build(*who), self.turner, Slabs())
 
     def greeted(self, version: int, certificate: str = "") -> bytes:
-        """What a program hears that speaks this version of TLS."""
+        """Connect with the given TLS version, and return the greeting."""
         client = self.call(version, certificate)
         heard: bytes = self.work(lambda: client.recv(1000))
         return heard
@@ -74,13 +74,13 @@ class PublicTests(SynchronousTestCase):
         raise AssertionError("it says nothing")
 
     def test_without_certificate(self) -> None:
-        """Programs without a certificate get in, by TLS 1.2 and 1.3, and nobody is named."""
+        """Clients without a certificate connect anonymously over TLS 1.2 and 1.3, but not 1.1."""
         for version in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             self.assertEqual(self.greeted(version), b"10.0.0.9:40000 None")
         self.assertRaises(SSL.Error, self.greeted, SSL.TLS1_1_VERSION)
 
     def test_half_closed(self) -> None:
-        """Who has sent his last word gets the whole answer to what he asked before."""
+        """A client that half-closes after its request still receives the whole response."""
         answer: Deferred[Answer] = Deferred()
 
         async def handle(request: Request) -> Answer:
@@ -103,14 +103,14 @@ class PublicTests(SynchronousTestCase):
         self.assertTrue(received.endswith(b"\r\n\r\n" + body))
 
     def test_shared_port(self) -> None:
-        """Only where all say so do several listen on one port."""
+        """SO_REUSEPORT is set only on a SharedPort."""
         for kind, expected in ((Port, False), (SharedPort, True)):
             with kind(0, self.side, reactor=self.turner).createInternetSocket() as made:
                 found = made.getsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT)
             self.assertEqual(bool(found), expected)
 
     def test_with_certificate(self) -> None:
-        """Who shows one of this grid is known by it; a wrong one opens nothing."""
+        """A valid client certificate identifies the peer; a foreign or expired one is rejected."""
         for version in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             self.assertEqual(self.greeted(version, "alice.pem"), b"10.0.0.9:40000 client alice")
             for wrong in ("stranger.pem", "old.pem"):

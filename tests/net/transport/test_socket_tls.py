@@ -1,4 +1,4 @@
-"""TLS over real sockets: every byte, every end, and no more memory than was promised."""
+"""Tests for TLS over real sockets: data integrity, closing and memory limits."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ from tests.net.pki_fixtures import credentials, credulous_stranger, folder
 from tests.net.sockets import Turner, attach, pair
 
 KERNEL_BYTES = 2 * 1024 * 1024
-"""More than two ends of a pair keep in the kernel."""
+"""An upper bound on the kernel buffers of a socket pair."""
 
 
 @implementer(IPushProducer)
 class Application(Protocol):
-    """Keeps every piece as it came; as a producer it sends as fast as it may."""
+    """A protocol that keeps each received piece and, as a producer, sends until it is paused."""
 
     keeps_received = True
 
@@ -131,7 +131,7 @@ class Case(SynchronousTestCase):
         return client, self.built[-1]
 
     def stranger(self, buffer_bytes: int = 0) -> tuple[Application, SSL.Connection]:
-        """Our server, and a client that is OpenSSL on a socket and nothing else."""
+        """Connect a plain OpenSSL client to our server, and return both ends."""
         near, far = self.pair(buffer_bytes)
         self.serve(far)
         raw = SSL.Connection(credentials("alice").context(0), near)
@@ -141,7 +141,7 @@ class Case(SynchronousTestCase):
         return self.built[-1], raw
 
     def work(self, call: Callable[[], Any]) -> Any:
-        """Repeat a call of OpenSSL's while it waits for the other end."""
+        """Retry an OpenSSL call while it is waiting for the peer."""
         while True:
             try:
                 return call()
@@ -175,14 +175,14 @@ class BytesTests(Case):
         self.assertEqual([end.received for end in ends], [bytes(data) for data in sent])
 
     def test_sequence(self) -> None:
-        """A sequence arrives in order, empty pieces and all."""
+        """writeSequence delivers its pieces in order, even if some are empty."""
         client, server = self.meet()
         client.tls.writeSequence([b"one", b"", memoryview(b"two"), bytes(300_000), b"three"])
         self.turner.settle()
         self.assertEqual(server.received, b"onetwo" + bytes(300_000) + b"three")
 
     def test_tickets(self) -> None:
-        """Session tickets that a server sends after the handshake are no trouble."""
+        """Data arrives intact after the server's post-handshake session tickets."""
         near, far = self.pair()
         context = SSL.Context(SSL.TLS_METHOD)
         context.use_certificate_file(str(folder() / "head-1.pem"))
@@ -201,7 +201,7 @@ class BytesTests(Case):
         self.assertEqual(client.received, b"after them")
 
     def test_keys_updated(self) -> None:
-        """A peer that renews its keys, and asks for ours to be renewed, is followed."""
+        """Data keeps flowing after a peer's key update, whether or not it requests ours."""
         name = ctypes.util.find_library("ssl")
         if name is None:
             raise SkipTest("no OpenSSL library that knows how to renew keys")
@@ -223,7 +223,7 @@ class BytesTests(Case):
 
 
 class Renewing:
-    """OpenSSL by its C interface: pyOpenSSL has no word for the renewal of keys."""
+    """A client on OpenSSL's C API, because pyOpenSSL does not expose key updates."""
 
     def __init__(self, name: str, fd: int, turner: Turner) -> None:
         library = self.library = ctypes.CDLL(name)
@@ -251,7 +251,7 @@ class Renewing:
 
 class FlowTests(Case):
     def test_slow_reader(self) -> None:
-        """While the peer does not read, a producer is held and little is kept; then all goes on."""
+        """While the peer does not read, the producer is paused and buffering is bounded."""
         client, server = self.meet(64 * 1024)
         server.tls.pauseProducing()
         data = random.Random(2).randbytes(16 * 1024 * 1024)
@@ -284,8 +284,8 @@ class FlowTests(Case):
             server.tls.resumeProducing()
         self.assertTrue(server.received == data)
 
-    def test_deaf_flooder(self) -> None:
-        """A descriptor whose protocol heeds no pause is dropped before it keeps too much."""
+    def test_unsent_limit(self) -> None:
+        """A connection whose protocol ignores backpressure is dropped above MAX_UNSENT_BYTES."""
         near, _ = self.pair()
         talker = Talker()
         attach(self.turner, near, talker)
@@ -306,7 +306,7 @@ class Talker(Protocol):
 
 class EndTests(Case):
     def test_full_close(self) -> None:
-        """loseConnection delivers all that was written, and both ends end cleanly."""
+        """loseConnection delivers all written data, and both ends close cleanly."""
         client, server = self.meet(64 * 1024)
         data = random.Random(4).randbytes(5_000_000)
         client.tls.write(data)
@@ -318,7 +318,7 @@ class EndTests(Case):
         self.assertEqual(self.turner.getDelayedCalls(), [])
 
     def test_both_close(self) -> None:
-        """Ends that close at the same moment end cleanly."""
+        """A simultaneous close is clean at both ends."""
         client, server = self.meet()
         client.tls.loseConnection()
         server.tls.loseConnection()
@@ -327,7 +327,7 @@ class EndTests(Case):
             self.assert_lost(end, ConnectionDone)
 
     def test_close_waits_for_the_producer(self) -> None:
-        """A close is not begun while a producer has more to say."""
+        """Closing waits until the producer is unregistered."""
         client, server = self.meet()
         client.produce([b"first"])
         client.tls.loseConnection()
@@ -338,7 +338,7 @@ class EndTests(Case):
         self.assert_lost(server, ConnectionDone)
 
     def test_close_while_paused(self) -> None:
-        """An end that had paused its reading still hears the peer's last word."""
+        """An end that has paused reading still receives the peer's close_notify."""
         client, server = self.meet()
         client.tls.pauseProducing()
         server.tls.write(b"never read")
@@ -348,7 +348,7 @@ class EndTests(Case):
         self.assert_lost(client, ConnectionDone)
 
     def test_close_without_answer(self) -> None:
-        """A peer that never says its last word is dropped after a while."""
+        """A peer that never sends close_notify is aborted after CLOSE_SECONDS."""
         server, _ = self.stranger()
         server.tls.loseConnection()
         self.turner.settle()
@@ -357,8 +357,8 @@ class EndTests(Case):
         self.turner.settle()
         self.assert_lost(server, ConnectionAborted)
 
-    def test_close_to_a_deaf_peer(self) -> None:
-        """One that reads nothing is dropped too, with what was still to be sent."""
+    def test_close_to_a_peer_that_never_reads(self) -> None:
+        """Closing eventually aborts a peer that does not read the pending data."""
         server, _ = self.stranger(64 * 1024)
         server.tls.write(bytes(10_000_000))
         server.tls.loseConnection()
@@ -369,7 +369,7 @@ class EndTests(Case):
         self.assert_lost(server, ConnectionAborted)
 
     def test_close_to_a_slow_peer(self) -> None:
-        """One that reads little by little gets all that was written before the close."""
+        """A slow reader receives all data that was written before the close."""
         server, raw = self.stranger(64 * 1024)
         data = random.Random(6).randbytes(400_000)
         server.tls.write(data)
@@ -382,7 +382,7 @@ class EndTests(Case):
         self.assertTrue(bytes(received) == data)
 
     def test_half_close(self) -> None:
-        """A peer that has said its last word still gets what was being sent to it."""
+        """A peer that has sent close_notify still receives the pending data."""
         server, raw = self.stranger(64 * 1024)
         data = random.Random(5).randbytes(3_000_000)
         server.tls.write(data)
@@ -399,7 +399,7 @@ class EndTests(Case):
         self.assert_lost(server, ConnectionDone)
 
     def test_truncation(self) -> None:
-        """An end without a last word is not taken for a clean one."""
+        """End of file without close_notify is reported as ConnectionLost."""
         server, raw = self.stranger()
         self.work(lambda: raw.send(b"the first half"))
         raw.sock_shutdown(socket.SHUT_WR)
@@ -408,7 +408,7 @@ class EndTests(Case):
         self.assert_lost(server, ConnectionLost)
 
     def test_reset(self) -> None:
-        """A peer that vanishes while it is sent to is lost, and the producer is stopped."""
+        """A reset during sending loses the connection and stops the producer."""
         client, server = self.meet(64 * 1024)
         server.tls.pauseProducing()
         client.produce([bytes(100_000) for _ in range(50)])
@@ -420,7 +420,7 @@ class EndTests(Case):
         self.assertTrue(client.stopped)
 
     def test_garbage(self) -> None:
-        """Bytes that are no TLS end the connection with an error of ours that names the peer."""
+        """A corrupt TLS record closes the connection with an error that names the peer."""
         client, server = self.meet()
         self.sockets[0].send(b"\x17\x03\x03\x00\x20" + bytes(32))
         self.turner.settle()
@@ -430,7 +430,7 @@ class EndTests(Case):
         self.assertIsNotNone(client.lost)
 
     def test_abort_within_data(self) -> None:
-        """A protocol may abort from within dataReceived; nothing more reaches it."""
+        """A protocol can abort within dataReceived, and then receives no more data."""
         client, server = self.meet()
 
         def abort(data: bytes) -> None:
@@ -444,8 +444,8 @@ class EndTests(Case):
         self.assertEqual(len(server.pieces), 1)
         self.assert_lost(server, ConnectionAborted)
 
-    def test_after_the_end(self) -> None:
-        """Once it is over, nothing can be written, and a producer is told so."""
+    def test_after_close(self) -> None:
+        """After the close, writes are ignored and a new producer is stopped."""
         client, _ = self.meet()
         transport = client.tls
         transport.loseConnection()
@@ -459,22 +459,22 @@ class EndTests(Case):
 
 
 class HandshakeTests(Case):
-    """On a socket as in memory: what test_handshake promises, once over the real way."""
+    """Tests that repeat key cases of test_handshake over real sockets."""
 
     def test_unknown_authority(self) -> None:
-        """A certificate of another authority is refused, and its holder is told."""
+        """A certificate from another authority is rejected, and the client gets an alert."""
         near, far = self.pair()
         self.serve(far)
         raw = SSL.Connection(credulous_stranger(), near)
         raw.set_connect_state()
-        self.work(raw.do_handshake)  # under TLS 1.3 the client is done before it is judged
+        self.work(raw.do_handshake)  # in TLS 1.3 the client finishes before it is verified
         self.assertRaises(SSL.Error, self.work, lambda: raw.recv(1))
         self.turner.settle()
         self.assertEqual(self.built, [])
         self.assertEqual(self.turner.getDelayedCalls(), [])
 
     def test_expired_server(self) -> None:
-        """A client learns why it does not get through."""
+        """The client's error states that the server's certificate has expired."""
         near, far = self.pair()
         side = ServerSide(credentials("old"), self.build, self.turner, Slabs())
         protocol = side.buildProtocol(None)
@@ -496,7 +496,7 @@ class HandshakeTests(Case):
         self.assertEqual((side.gates, self.turner.readers), (set(), set()))
 
     def test_byte_by_byte(self) -> None:
-        """A handshake that comes in single bytes, and is closed at each of them, leaves nothing."""
+        """A ClientHello sent byte by byte is answered, and an early close leaks nothing."""
         near, far = self.pair()
         raw = SSL.Connection(credentials("alice").context(0), None)
         raw.set_connect_state()
@@ -506,7 +506,7 @@ class HandshakeTests(Case):
         for at in range(len(hello)):
             near.send(hello[at : at + 1])
             self.turner.settle()
-        self.assertGreater(len(near.recv(10_000)), 100)  # the server's part
+        self.assertGreater(len(near.recv(10_000)), 100)  # the server's handshake messages
         near.close()
         self.turner.settle()
         self.assertEqual((side.gates, self.turner.readers), (set(), set()))
@@ -516,7 +516,7 @@ class NativeTests(Case):
     """Buffers and memory of the fast path."""
 
     def test_kept_pieces(self) -> None:
-        """What was received stays as it is for as long as it is kept."""
+        """Received buffers are not overwritten while the protocol holds them."""
         # A socket delivers less than a slab at once.
         self.patch(native_records, "VIEW_BYTES", 64 * 1024)
         client, server = self.meet()
@@ -526,8 +526,10 @@ class NativeTests(Case):
         self.assertTrue(any(isinstance(piece, memoryview) for piece in server.pieces))
         self.assertTrue(server.received == data)
 
-    def test_lent_pieces(self) -> None:
-        """Who keeps nothing gets views of short pieces as well; others get copies of them."""
+    def test_views_or_copies(self) -> None:
+        """Small pieces are passed as views if the protocol keeps no data, and as copies
+        otherwise.
+        """
         data = random.Random(1).randbytes(2 * native_records.COPIED_BYTES)
         for keeps, kind in ((True, bytes), (False, memoryview)):
             self.patch(Application, "keeps_received", keeps)
@@ -537,8 +539,7 @@ class NativeTests(Case):
             self.assertEqual((server.received, type(server.pieces[0])), (data, kind))
 
     def test_no_memory(self) -> None:
-        """What OpenSSL has no memory for ends its connection at once, and is held against no
-        other."""
+        """An OpenSSL allocation failure raises MemoryError and leaves the error queue empty."""
         client, _ = self.meet()
         failing = Mock(wraps=SSL._lib)  # type: ignore[attr-defined]
         failing.BIO_write = lambda _, *data: SSL._lib.BIO_write(SSL._ffi.NULL, *data)  # type: ignore[attr-defined]
@@ -550,7 +551,7 @@ class NativeTests(Case):
 
 class SlabsTests(SynchronousTestCase):
     def test_reuse(self) -> None:
-        """A slab comes back once nobody has a view of it, and never before."""
+        """A slab is not reused while a view of it exists."""
         slabs = Slabs()
         slab = slabs.take()
         self.assertIs(slabs.take(), slab)

@@ -1,4 +1,4 @@
-"""Twisted's own tests of TLS connections, run with ours."""
+"""Run Twisted's connection tests against FileGrid's TLS transport."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Port:
 
 
 class Transport:
-    """Ours, with what Twisted's transports have beyond their interfaces."""
+    """A wrapper that adds the methods that Twisted's transports have beyond their interfaces."""
 
     def __init__(self, ours: TlsConnection) -> None:
         self._ours = ours
@@ -40,7 +40,7 @@ class Transport:
         return getattr(self._ours, name)
 
     def registerProducer(self, producer: Any, streaming: bool) -> None:
-        """Ours take push producers only; Twisted's helper makes them of others, as in its TLS."""
+        """Register a producer, adapting a pull producer to push as Twisted's TLS does."""
         if streaming:
             self._ours.registerProducer(producer, True)
             return
@@ -55,7 +55,7 @@ class Transport:
 
 
 class Between(Protocol):
-    """Gives a protocol of Twisted's tests such a transport."""
+    """An adapter that gives a protocol from Twisted's tests a :class:`Transport`."""
 
     def __init__(self, tested: Any) -> None:
         self.tested = tested
@@ -75,7 +75,7 @@ class Between(Protocol):
 
 
 class Endpoint:
-    """Either end, as Twisted's tests use them."""
+    """A client or server endpoint for Twisted's tests."""
 
     def __init__(self, reactor: Any, name: str, address: Address) -> None:
         self._network = TlsNetwork(reactor, credentials(name), reactor)
