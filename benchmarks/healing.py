@@ -1,12 +1,12 @@
-"""From kill -9 of one of four chunk servers that holds a GiB to full, verified redundancy.
+"""Measure the time to restore full redundancy after one of four chunk servers is killed.
 
     python -m benchmarks.healing [--times 3] [--mib-per-second N]
 
-Each time a grid is made, filled until every server holds about a GiB, and one server is killed.
-Measured is the time until the status says that every chunk has its replicas, each of which was
-read back when it was made; after it 'fsck --verify' has to agree. Beside it stands how long the
-machine takes to copy the same bytes, file by file, each synced; and what a client that reads 64 KiB
-here and there, some thirty times a second, sees before the kill and while replicas are made anew.
+Each run fills a new grid until every server holds about 1 GiB, then kills one server with SIGKILL.
+It measures the time until the status shows all replicas, each verified when it was created, and
+confirms that with 'fsck --verify'. The baseline is a local copy of the same bytes that syncs each
+file. The benchmark also reports the latency of random 64 KiB reads, about thirty a second, before
+the kill and during re-replication.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ READ_BYTES = 64 * 1024
 
 
 def fill(local: LocalGrid, folder: Path, held_bytes: int) -> None:
-    """So many bytes on each of four servers, on average: a third more in files, three times."""
+    """Write files until each of four servers holds `held_bytes` on average, with three replicas."""
     source = folder / "source"
     size = held_bytes * 4 // 3 // FILES
     with filegrid.connect(local.grid_file) as grid:
@@ -57,7 +57,7 @@ def fill(local: LocalGrid, folder: Path, held_bytes: int) -> None:
 
 
 def plain_copy(local: LocalGrid, folder: Path) -> tuple[float, int]:
-    """Seconds to copy what the victim has, and how many bytes these are."""
+    """Copy the victim's chunks locally, and return the seconds and the bytes copied."""
     chunks = local.folder / "nodes" / VICTIM / "chunks"
     drop_caches(chunks)
     copied = 0
@@ -74,7 +74,7 @@ def plain_copy(local: LocalGrid, folder: Path) -> tuple[float, int]:
 
 
 class Reader:
-    """A client that reads a little here and there, and remembers how long each read took."""
+    """A client that makes small random reads and records their latencies."""
 
     def __init__(self, local: LocalGrid) -> None:
         self._local = local
@@ -102,17 +102,17 @@ class Reader:
                 self._reads.append((begun, time.monotonic() - begun))
 
     def p99(self, start: float, end: float) -> float:
-        """Milliseconds, of the reads that began between these times."""
+        """Return the 99th percentile, in milliseconds, of the reads that began in this interval."""
         took = sorted(seconds for begun, seconds in self._reads if start <= begun < end)
         return rounded(1000 * took[int(0.99 * (len(took) - 1))]) if took else 0.0
 
 
 def until(grid: filegrid.Grid, condition: Callable[[dict[str, Any]], bool]) -> float:
-    """When the counts of chunks were so."""
+    """Wait until the chunk counts satisfy `condition`, and return the time at which they did."""
     begun = time.monotonic()
     while not condition(counts := grid.status()["chunks"]):
         if time.monotonic() - begun > MAX_SECONDS:
-            raise SystemExit(f"still so after {MAX_SECONDS} s: {counts}")
+            raise SystemExit(f"timed out after {MAX_SECONDS} s with these chunk counts: {counts}")
         time.sleep(0.05)
     return time.monotonic()
 
@@ -122,7 +122,7 @@ def is_lost(counts: dict[str, Any]) -> bool:
 
 
 def once(folder: Path, held_bytes: int, settings: dict[str, str]) -> dict[str, float]:
-    # A rack for each, so that all hold equally much.
+    # One rack for each server, so that all hold the same amount.
     with local_grid(folder=folder, chunk_servers=4, racks=4, settings=settings) as local:
         fill(local, folder, held_bytes)
         copy_seconds, size = plain_copy(local, folder)
@@ -130,7 +130,7 @@ def once(folder: Path, held_bytes: int, settings: dict[str, str]) -> dict[str, f
             drop_caches(local.folder / "nodes" / f"chunk-{number + 1}")
         with Reader(local) as reader, filegrid.connect(local.grid_file) as grid:
             begun = time.monotonic()
-            until(grid, lambda _: time.monotonic() > begun + CALM_SECONDS)  # as busy as after it
+            until(grid, lambda _: time.monotonic() > begun + CALM_SECONDS)  # same polling load
             killed_at = time.monotonic()
             local.kill(VICTIM)
             seen_at = until(grid, is_lost)
@@ -157,8 +157,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--times", type=int, default=3)
     parser.add_argument("--held-mib", type=int, default=GIB // MIB)
-    parser.add_argument("--mib-per-second", help="repair.mib_per_second; 0: no limit")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="where to keep the figures")
+    parser.add_argument(
+        "--mib-per-second", help="the value of repair.mib_per_second; 0 for no limit"
+    )
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     arguments = parser.parse_args()
     rate = arguments.mib_per_second
     settings = {"repair.mib_per_second": rate} if rate is not None else {}

@@ -1,10 +1,10 @@
-"""What watching many chunk servers costs the leading head: processor time of a whole core.
+"""Measure the CPU time that the leader spends on the heartbeats of many chunk servers.
 
     python -m benchmarks.heartbeats [--servers 100] [--seconds 20]
 
-The head is a process of its own with real TLS links; the chunk servers, empty and idle, share
-another process. Measured is what the head's process uses while nothing but heartbeats goes on,
-and what it uses without any chunk server.
+The head runs in its own process with real TLS connections, and the empty, idle chunk servers share
+another process. The benchmark reports the head's CPU use as a share of one core, with and without
+the chunk servers.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ READY_SECONDS = 120.0
 
 
 def host(home: Path, servers: int) -> None:
-    """Run all chunk servers of a grid in this process, until it is ended."""
+    """Run all chunk servers of a grid in this process until it is terminated."""
     from twisted.internet import reactor
     from twisted.internet.defer import Deferred
 
@@ -101,7 +101,7 @@ def main() -> None:
     parser.add_argument("--servers", type=int, default=100)
     parser.add_argument("--seconds", type=float, default=20.0)
     parser.add_argument("--host", type=Path, help=argparse.SUPPRESS)
-    parser.add_argument("--json", type=Path, metavar="FILE", help="where to keep the figures")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     arguments = parser.parse_args()
     if arguments.host is not None:
         host(arguments.host, arguments.servers)

@@ -1,11 +1,10 @@
-"""What limits each kind of work: how much processor time it takes, and in which code.
+"""Profile each workload to show how much CPU time it takes and in which code.
 
     python -m benchmarks.limits [--files 4000] [--runs 3] [--json FILE]
 
-Does each kind of work in a grid of three heads and three chunk servers, and lets Linux's `perf`
-take samples of all processes meanwhile. What two processors could do at the very most, if none ever
-waited, follows from the processor time; what would be left of that without any Python, from the
-share of the interpreter in the samples.
+Each workload runs in a grid of three heads and three chunk servers while Linux's `perf` samples all
+processes. The CPU time gives an upper bound on throughput with all cores busy. The interpreter's
+share of the samples gives that bound without Python.
 """
 
 from __future__ import annotations
@@ -43,7 +42,7 @@ PARTS = {
     "SQLite": r"libsqlite|_sqlite",
     "memory": r"libc\.",
 }
-"""Of a process, by the names of its libraries. The last one is what is copied and allocated."""
+"""The components of a process, by library name. "memory" stands for copying and allocation."""
 
 LARGE_BYTES = 128 * 1024 * 1024
 
@@ -57,7 +56,7 @@ PERF_BEGINS_SECONDS = 0.5
 
 @contextmanager
 def samples(pids: dict[str, int], shares: Figures) -> Iterator[None]:
-    """Puts the share of each of `PARTS` in the samples of these processes into `shares`."""
+    """Profile these processes, and store each component's share of the samples in `shares`."""
     with tempfile.NamedTemporaryFile() as file:
         everybody = ",".join(str(pid) for pid in [os.getpid(), *pids.values()])
         command = ["perf", "record", "-q", "-F", str(SAMPLES_PER_SECOND), "-p", everybody]
@@ -77,7 +76,7 @@ def samples(pids: dict[str, int], shares: Figures) -> Iterator[None]:
 
 
 def _ignored(size: int) -> None:
-    """Of progress nobody wants to know."""
+    """Discard a progress report."""
 
 
 def _raised(error: GridError) -> None:
@@ -87,7 +86,7 @@ def _raised(error: GridError) -> None:
 def kinds(
     client: GridClient, distant: GridClient, source: Path, run: int, files: int
 ) -> dict[str, tuple[Operation, int, int]]:
-    """The kinds of work in their order: one of each, how many there are, and how many in flight.
+    """Return the workloads in order, each as its operation, count and concurrency.
 
     :param source: a folder to upload.
     """
@@ -113,7 +112,7 @@ def kinds(
         await client.write_bytes(f"{folder}/large", large, overwrite=True)
 
     async def list_all(number: int) -> None:
-        """A folder with all that was written and made before."""
+        """List the folder that holds all files created so far."""
         assert [one async for one in client.listdir(folder)]
 
     async def upload(number: int) -> None:
@@ -162,7 +161,7 @@ def main() -> None:
     arguments.add_argument("--json", type=Path)
     options = arguments.parse_args()
     if shutil.which("perf") is None:
-        sys.exit("there is no perf here; Debian has it in the package linux-perf")
+        sys.exit("perf is not installed; on Debian, install the package linux-perf")
     found: dict[str, list[Figures]] = {}
     with (
         local_grid(chunk_servers=3) as local,

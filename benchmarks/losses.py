@@ -1,11 +1,11 @@
-"""Chunk servers lost under load: two of five at once, or one after the other until three are left.
+"""Kill two of five chunk servers under load, both at once and one after the other.
 
     python -m benchmarks.losses [--transfers 64] [--mib 4]
 
-Half of the transfers are uploads and half are downloads, all under way when two servers are killed
-with kill -9. Every one of them has to end well, every byte is compared, and the grid has to come
-back to full redundancy by itself, which 'fsck --verify' has to confirm. Then two of the five are
-killed one after the other, the second once the first loss is healed, amid as many transfers.
+Half of the transfers are uploads and half are downloads. They are in flight when two servers are
+killed with SIGKILL. Every transfer must succeed, every byte is compared, and the grid must return
+to full redundancy by itself, as confirmed by 'fsck --verify'. The second case kills the second
+server after the first loss is repaired, under the same load.
 """
 
 from __future__ import annotations
@@ -28,11 +28,11 @@ from filegrid.monitoring.statistics import rounded
 MAX_SECONDS = 180.0
 
 UNDER_WAY_SECONDS = 0.3
-"""After the first transfer began, until servers are killed."""
+"""The delay between starting the transfers and killing the servers."""
 
 
 class Transfers:
-    """Uploads of new files and downloads of those that are there, all at the same time."""
+    """Concurrent uploads of new files and downloads of existing ones."""
 
     def __init__(
         self, grid: Grid, contents: dict[str, bytes], count: int, size: int, tag: str
@@ -49,16 +49,17 @@ class Transfers:
         self._new = new
 
     def finish(self) -> tuple[int, float]:
-        """How many were still under way, and seconds until the last has ended.
+        """Wait for all transfers. Return how many were still in flight, and the total seconds.
 
-        :raises filegrid.GridError: where one failed; :raises SystemExit: for a wrong byte.
+        :raises filegrid.GridError: if a transfer failed.
+        :raises SystemExit: if a download returned wrong data.
         """
         left = sum(not one.done() for one in [*self._uploads, *self._downloads.values()])
         for upload in self._uploads:
             upload.result(MAX_SECONDS)
         for path, download in self._downloads.items():
             if download.result(MAX_SECONDS) != self._contents[path]:
-                raise SystemExit(f"{path} came back with other bytes")
+                raise SystemExit(f"{path} differs from what was written")
         self._contents.update(self._new)
         self._pool.shutdown()
         return left, time.monotonic() - self._begun
@@ -73,11 +74,11 @@ def until_whole(grid: Grid, least_live: int) -> None:
         if len(status["chunk_servers"]) - dead == least_live and is_whole(counts):
             return
         time.sleep(0.1)
-    raise SystemExit(f"not whole after {MAX_SECONDS:g} s: {counts}")
+    raise SystemExit(f"redundancy was not restored after {MAX_SECONDS:g} s: {counts}")
 
 
 def lose(local: LocalGrid, count: int, size: int, kills: list[list[str]]) -> list[dict[str, Any]]:
-    """Kill these, one group after the other, each amid transfers; figures of each."""
+    """Kill each group of servers in turn during transfers, and return the results for each."""
     told = []
     with filegrid.connect(local.grid_file) as grid:
         contents = {f"/old-{number}": os.urandom(size) for number in range(count)}
@@ -99,7 +100,7 @@ def lose(local: LocalGrid, count: int, size: int, kills: list[list[str]]) -> lis
             subprocess.run([*check, "--grid", str(local.grid_file), "fsck", "--verify"], check=True)
             for path, data in contents.items():
                 if grid.read_bytes(path) != data:
-                    raise SystemExit(f"{path} came back with other bytes")
+                    raise SystemExit(f"{path} differs from what was written")
             told.append(
                 {
                     "killed": victims,
@@ -125,8 +126,8 @@ def main() -> None:
     assert __doc__ is not None
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--transfers", type=int, default=64)
-    parser.add_argument("--mib", type=int, default=4, help="of each file")
-    parser.add_argument("--json", type=Path, metavar="FILE", help="where to keep the figures")
+    parser.add_argument("--mib", type=int, default=4, help="the size of each file, in MiB")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="also write the results to FILE")
     arguments = parser.parse_args()
     cases: dict[str, list[list[str]]] = {
         "two_at_once": [["chunk-2", "chunk-4"]],

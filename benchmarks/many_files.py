@@ -1,10 +1,10 @@
-"""What a head's state costs as files become many: time for each change and look, and memory.
+"""Measure how a head's latency and memory use grow with the number of files.
 
     python -m benchmarks.many_files [--files 1000000] [--replicas 3] [--folder FOLDER] [--json FILE]
 
-Applies creations of files of one chunk to a namespace on this machine's disk, in groups as the log
-would have them, notes where the replicas are, and looks at random files in between. One process
-and no network: the rest of a head does not grow with the number of files.
+The benchmark creates single-chunk files in a namespace on the local disk, in batches as the log
+would apply them. It records the replica locations and stats random files in between. It uses one
+process and no network, because the rest of a head does not grow with the number of files.
 """
 
 from __future__ import annotations
@@ -36,13 +36,13 @@ FILE_BYTES = 4096
 SERVERS = 12
 LOOKS = 2000
 CHECKPOINT_GROUPS = 50_000 // GROUP
-"""As often as a head does."""
+"""The number of batches between checkpoints, as on a real head."""
 
 MIB = 1024 * 1024
 
 
 class Log:
-    """Entries as a leader would write them."""
+    """A source of log entries like those that a leader writes."""
 
     def __init__(self, namespace: Namespace) -> None:
         self._namespace = namespace
@@ -63,9 +63,9 @@ class Log:
         self.apply([self.entry(once=self._once(), make_folder=folder)])
 
     def creation(self, path: str) -> tuple[journal.Entry, Chunk]:
-        """A file, and the chunk that is in it."""
+        """Return the log entry that creates a file, and the file's chunk."""
         once = self._once()
-        number = 2 * once.sequence  # contents and chunks have their numbers in turn
+        number = 2 * once.sequence  # content IDs and chunk IDs alternate
         digest = digest_over([number.to_bytes(8, "big")])
         chunk = Chunk(
             id=ChunkId(unique_id(self._session, number + 1)), length=FILE_BYTES, digest=digest
@@ -101,9 +101,11 @@ class Log:
 def main() -> None:
     arguments = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     arguments.add_argument("--files", type=int, default=1_000_000)
-    arguments.add_argument("--replicas", type=int, default=3, help="of each file's chunk")
-    arguments.add_argument("--folder", type=Path, help="on the disk that is to be measured")
-    arguments.add_argument("--json", type=Path, help="write the report there, too")
+    arguments.add_argument(
+        "--replicas", type=int, default=3, help="the number of replicas of each chunk"
+    )
+    arguments.add_argument("--folder", type=Path, help="a folder on the disk to measure")
+    arguments.add_argument("--json", type=Path, help="also write the results to this file")
     options = arguments.parse_args()
     rows = []
     with tempfile.TemporaryDirectory(dir=options.folder) as folder:

@@ -1,7 +1,7 @@
-"""What benchmarks share: processor time and memory of many processes, and one JSON document.
+"""Shared benchmark tools: temporary grids, CPU and memory measurement, and JSON reports.
 
-A benchmark makes a grid (:func:`local_grid`), measures pieces of work (:class:`Watch`) some times
-over, and hands the figures to :func:`report`.
+A benchmark starts a grid (:func:`local_grid`), measures each workload several times
+(:class:`ResourceMeter`), and passes the results to :func:`report`.
 """
 
 from __future__ import annotations
@@ -41,10 +41,10 @@ def local_grid(
     settings: Mapping[str, str] | None = None,
     base_port: int | None = None,
 ) -> Iterator[LocalGrid]:
-    """A grid of processes in a temporary folder, ready for writes; stopped and removed in the end.
+    """Start a temporary grid that is ready for writes, and stop and remove it on exit.
 
-    :param folder: where that folder is made: what disk is measured.
-    :param base_port: of the first node, those of the others follow; by default any that are free.
+    :param folder: the parent of the temporary folder, which selects the disk to measure.
+    :param base_port: the first of the nodes' consecutive ports; by default, any free ports.
     """
     signal.signal(signal.SIGTERM, _leave)
     with tempfile.TemporaryDirectory(dir=folder) as temporary:
@@ -67,34 +67,34 @@ def local_grid(
 
 
 def rank_alike(pids: Iterable[int]) -> None:
-    """Give the grid's processes the weight of this one.
+    """Give the grid's processes the same scheduling weight as this process.
 
-    Each is a session of its own, and Linux shares the processors out between sessions: beside
-    other work on the machine a floor, which is of this session, would else have an advantage.
+    Each node has its own session, and Linux divides CPU time between sessions. On a busy machine a
+    baseline that runs in this session would otherwise have an advantage.
     """
     own = Path("/proc/self/autogroup")
-    with suppress(OSError):  # a kernel without such groups
+    with suppress(OSError):  # the kernel has no autogroups
         rank = own.read_text().rpartition("nice")[2].strip()
         for pid in pids:
             Path(f"/proc/{pid}/autogroup").write_text(rank)
 
 
 def _leave(number: int, frame: object) -> None:
-    """A benchmark that is ended by `timeout` ends its grid too."""
+    """Exit on SIGTERM, so that a benchmark stopped by `timeout` also stops its grid."""
     raise SystemExit(128 + number)
 
 
 def pids_of(local: LocalGrid) -> dict[str, int]:
-    """The processes of a grid by their nodes' names."""
+    """Return the process IDs of a grid's running nodes, keyed by node name."""
     return {node: pid for node in local.nodes if (pid := local.pid(node)) is not None}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Use:
-    """What a piece of work took.
+    """The resources that a workload used.
 
-    :ivar cpu_seconds: by the name of the process.
-    :ivar peak_mib: resident memory at its highest, by the name of the process.
+    :ivar cpu_seconds: the CPU time, keyed by process name.
+    :ivar peak_mib: the peak resident memory, keyed by process name.
     """
 
     seconds: float
@@ -107,15 +107,15 @@ class Use:
 
     @property
     def most_mib(self) -> float:
-        """Of the process that took most."""
+        """The highest peak memory of any process."""
         return max(self.peak_mib.values())
 
 
 class Watch:
-    """Measures what happens within it: time, and the processor time and memory of processes.
+    """A context manager that measures elapsed time and the CPU time and memory of processes.
 
-    :param pids: besides this process and the children that it has ended.
-    :ivar use: once it is over.
+    :param pids: processes to measure in addition to this one and its terminated children.
+    :ivar use: the result, available after the block ends.
     """
 
     use: Use
@@ -126,7 +126,7 @@ class Watch:
     def __enter__(self) -> Watch:
         for pid in self._pids.values():
             with suppress(OSError):
-                Path(f"/proc/{pid}/clear_refs").write_text("5")  # the peak begins anew
+                Path(f"/proc/{pid}/clear_refs").write_text("5")  # reset the peak RSS
         self._cpu = self._read_cpu()
         self._begun = time.perf_counter()
         return self
@@ -153,7 +153,7 @@ class Watch:
 
 
 def _cpu_seconds(pid: int) -> float:
-    """Of all the threads of a process, those that have ended with them."""
+    """Return the CPU time of all threads of a process, including those that have exited."""
     with suppress(OSError):
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / _TICKS
@@ -169,7 +169,7 @@ def _peak_mib(pid: int) -> float:
 
 
 def used_bytes(folder: Path) -> int:
-    """What the files below `folder` take of their disk; they may come and go meanwhile."""
+    """Return the disk usage of the files below `folder`, which may change concurrently."""
     used = 0
     for path in folder.rglob("*"):
         with suppress(FileNotFoundError):
@@ -178,7 +178,7 @@ def used_bytes(folder: Path) -> int:
 
 
 def drop_caches(folder: Path) -> None:
-    """Let the kernel forget what the files below `folder` hold; they must be on the disk."""
+    """Evict the files below `folder` from the page cache. They must already be synced."""
     for path in folder.rglob("*"):
         if path.is_file():
             with suppress(OSError), open(path, "rb") as file:
@@ -186,7 +186,7 @@ def drop_caches(folder: Path) -> None:
 
 
 def throughput(uses: Iterable[Use], moved_bytes: int) -> dict[str, Any]:
-    """The figures of one kind of transfer, several times over."""
+    """Summarize the throughput, CPU time and memory of repeated runs of one transfer."""
     uses = list(uses)
     gibs = moved_bytes / GIB
     peaks = [(peak, name) for use in uses for name, peak in use.peak_mib.items()]
@@ -204,27 +204,27 @@ def throughput(uses: Iterable[Use], moved_bytes: int) -> dict[str, Any]:
 
 
 def latencies_ms(seconds: Sequence[float]) -> Figures:
-    """Percentiles in milliseconds; of one value at least."""
+    """Return latency percentiles in milliseconds. `seconds` must not be empty."""
     return {f"{name}_ms": rounded(1000 * value) for name, value in percentiles(seconds).items()}
 
 
 def spreads(runs: Sequence[Figures]) -> dict[str, Figures]:
-    """Of each figure over all runs, which have the same ones."""
+    """Return the spread of each metric over all runs, which must have the same metrics."""
     return {figure: spread([one[figure] for one in runs]) for figure in runs[0]}
 
 
 def is_whole(counts: Mapping[str, Any]) -> bool:
-    """Whether every chunk has its replicas, by the counts of a status."""
+    """Return whether the chunk counts of a status show that every chunk is fully replicated."""
     return counts["healthy"] == counts["total"] and not counts["repairing"]
 
 
 def told(line: str) -> None:
-    """Say how far a benchmark is, beside the document on its standard output."""
+    """Print a progress line to standard error, since standard output holds the report."""
     print(line, file=sys.stderr, flush=True)
 
 
 def report(figures: Mapping[str, Any], file: Path | None) -> None:
-    """Print the figures with what they were measured on, as JSON, and keep them in `file`."""
+    """Print the results and a description of the machine as JSON, and save them to `file`."""
     document = {
         "machine": f"{os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}",
         "python": platform.python_version(),

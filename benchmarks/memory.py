@@ -1,10 +1,10 @@
-"""Whether memory ends: a head's state and a chunk server's store, with ever new files.
+"""Check that the memory of a head and of a chunk server stays bounded under file churn.
 
     python -m benchmarks.memory [--files 4096] [--rounds 6] [--behind 400000] [--folder FOLDER]
 
-The same number of small files is removed and written anew in each round, as often as it takes to
-see whether anything stays. SQLite's caches are filled first, by rows of other files: they take most
-of what a head grows by, and end at their bound. One process for each, and no network.
+Each round removes and rewrites the same number of small files, so that any leak shows. Rows of
+other files fill SQLite's caches first, because these bounded caches account for most of a head's
+growth. Each role runs in its own process, without a network.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from filegrid.storage.disk import RealDisk
 SERVERS = ("chunk-1", "chunk-2", "chunk-3")
 
 SEGMENT_BYTES = 4 * MIB
-"""A sixteenth of the usual: what is known of the one being filled ends with it, here soon."""
+"""A sixteenth of the default, so that the in-memory index of the open segment is released soon."""
 
 _OTHERS = """INSERT INTO chunks
     WITH RECURSIVE others (number) AS (VALUES (1) UNION ALL
@@ -47,7 +47,7 @@ _OTHERS = """INSERT INTO chunks
 
 
 def head(files: int, rounds: int, behind: int, folder: str) -> Iterator[float]:
-    """Resident MiB: of an empty state, of one with `behind` other files, and after each round."""
+    """Yield a head's resident MiB: when empty, with `behind` other files, and after each round."""
     disk, path = RealDisk(), f"{folder}/namespace.sqlite"
     appliers, readers = disk.database(path), disk.database(path)
     namespace = Namespace(appliers, readers)
@@ -78,7 +78,7 @@ def head(files: int, rounds: int, behind: int, folder: str) -> Iterator[float]:
 
 
 def chunk_server(files: int, rounds: int, behind: int, folder: str) -> Iterator[float]:
-    """Resident MiB: of an empty store, and after each round."""
+    """Yield a chunk server's resident MiB: when empty, and after each round."""
     Path(folder, NODE_FILE).touch()
     store = Store(RealDisk(), folder, grid_id="g", reserve_bytes=0, segment_bytes=SEGMENT_BYTES)
     volumes = Volumes([Volume(RealDisk(), folder, store)], random.Random(1))
@@ -123,11 +123,13 @@ def main() -> None:
     arguments = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     arguments.add_argument("--files", type=int, default=4096)
     arguments.add_argument("--rounds", type=int, default=6)
-    arguments.add_argument("--behind", type=int, default=400_000, help="other files of the head's")
-    arguments.add_argument("--folder", type=Path, help="on the disk that is to be used")
+    arguments.add_argument(
+        "--behind", type=int, default=400_000, help="the head's background files"
+    )
+    arguments.add_argument("--folder", type=Path, help="a folder on the disk to use")
     options = arguments.parse_args()
     for kind in ("head", "chunk server"):
-        with get_context("spawn").Pool(1) as process:  # its memory is its own
+        with get_context("spawn").Pool(1) as process:  # measure each in a fresh process
             how = (kind, options.files, options.rounds, options.behind, options.folder)
             print(json.dumps({kind: process.apply(_measure, how)}), flush=True)
 

@@ -1,14 +1,13 @@
-"""How fast the heads are: creates, stats, renames, removes and listings, beside a bare TLS echo.
+"""Measure creates, stats, renames, listings and removes against a bare TLS echo.
 
     python -m benchmarks.metadata [--runs 5] [--files 8000] [--in-flight 64] [--clients 1]
                                   [--heads 3] [--json FILE]
 
-Starts a grid with three heads in a temporary folder, and a client process (or several), all on this
-machine. Every run makes empty files, looks at them, renames, lists and removes them, and measures a
-bare TLS echo of protobuf messages, also from `in-flight` calls at once, as the floor. Prints the
-medians over all runs with the spread, the ratio to the echo of the same run, latencies, the CPU
-microseconds of each role for one operation, and the most memory that a process had. Bounded in
-time; removes its grid afterwards.
+The benchmark starts a temporary grid with three heads and one or more client processes on this
+machine. Each run creates, stats, renames, lists and removes empty files. The baseline is a TLS echo
+of protobuf messages with the same concurrency. The report gives medians and spreads over all runs,
+the ratio to the same run's echo, latencies, each role's CPU microseconds per operation, and the
+peak memory. The run is bounded in time and removes its grid.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ ECHOES = 60_000
 
 
 class Process:
-    """A worker that runs beside us."""
+    """A worker subprocess."""
 
     def __init__(self, config: Path) -> None:
         worker = Path(__file__).with_name("metadata_worker.py")
@@ -56,7 +55,7 @@ class Process:
     def hear(self) -> dict[str, Any]:
         assert self._process.stdout is not None
         line = self._process.stdout.readline()
-        answer: dict[str, Any] = json.loads(line) if line else {"error": "the worker ended"}
+        answer: dict[str, Any] = json.loads(line) if line else {"error": "the worker exited"}
         if "error" in answer:
             raise SystemExit(answer["error"])
         return answer
@@ -98,7 +97,7 @@ class Bench:
             client.ask(verb="connect")
         settings = self._local.folder / "etc" / "head-1.toml"
         self._port = self._echo.ask(verb="echo_serve", settings=str(settings))["port"]
-        for number in range(-1, self._options.runs):  # the first one warms up
+        for number in range(-1, self._options.runs):  # the first run is a warm-up
             found = self._one_run(number)
             if number >= 0:
                 for verb, rate in found.items():
@@ -129,7 +128,7 @@ class Bench:
         return count / seconds
 
     def _work(self, verb: str, folder: str) -> tuple[int, float, list[float]]:
-        """How many operations there were, how long all took, and each."""
+        """Run one workload, and return the operation count, the total seconds and the latencies."""
         if verb == "list":
             found = [self._clients[0].ask(verb="list", folder=folder) for _ in range(LISTINGS)]
             elapsed = sum(one["ended"] - one["begun"] for one in found)
@@ -167,7 +166,7 @@ def _by_role(use: Use, leader: str) -> dict[str, float]:
     seconds = dict.fromkeys(("client", "leader", "standbys", "others"), 0.0)
     for name, cpu_seconds in use.cpu_seconds.items():
         role = "leader" if name == leader else roles.get(name.partition("-")[0])
-        if role is not None:  # not this process
+        if role is not None:  # skip this process
             seconds[role] += cpu_seconds
     return seconds
 
@@ -179,7 +178,7 @@ def main() -> None:
     arguments.add_argument("--in-flight", type=int, default=64)
     arguments.add_argument("--clients", type=int, default=1)
     arguments.add_argument("--heads", type=int, default=3)
-    arguments.add_argument("--json", type=Path, help="write the report there, too")
+    arguments.add_argument("--json", type=Path, help="also write the results to this file")
     options = arguments.parse_args()
     with local_grid(heads=options.heads, chunk_servers=3) as local:
         bench = Bench(local, options)

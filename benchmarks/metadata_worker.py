@@ -1,6 +1,6 @@
-"""A process of the metadata benchmark: told over stdin what to do, it answers on stdout.
+"""A worker process of the metadata benchmark, which :mod:`metadata` starts.
 
-Each line is a JSON object with a `verb`; the answer is one too. :mod:`metadata` starts it.
+Each line on stdin is a JSON object with a `verb`, and each reply on stdout is a JSON object.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class Worker:
     async def do_run(
         self, what: str, folder: str, first: int, count: int, in_flight: int
     ) -> dict[str, Any]:
-        """Do `what` to `count` files, `in_flight` at a time."""
+        """Run the operation `what` on `count` files, `in_flight` at a time."""
         client = self._client
         assert client is not None
 

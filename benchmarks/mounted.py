@@ -1,7 +1,6 @@
-"""A mounted folder beside the library, in turn: how fast large files are read and written, and how
-long a listing takes.
+"""Compare large reads and writes through a mount with the library, and time a large listing.
 
-    python -m benchmarks.mounted [--mib 256] [--names 10000] [--runs 5]
+python -m benchmarks.mounted [--mib 256] [--names 10000] [--runs 5]
 """
 
 from __future__ import annotations
@@ -57,7 +56,7 @@ def main() -> None:
 
 
 def compare(grid: Grid, source: Path, folder: Path) -> None:
-    """One line with the speed of the mount as a share of the library's."""
+    """Print the mount's write and read speed as a fraction of the library's."""
     put = timed(lambda: grid.put(source, "/file", overwrite=True))
     write = timed(lambda: subprocess.run(["cp", source, folder / "copy"], check=True))
 
@@ -71,7 +70,7 @@ def compare(grid: Grid, source: Path, folder: Path) -> None:
             while file.read(READ_BYTES):
                 pass
 
-    get()  # so that the chunk servers have it in memory both times
+    get()  # warm the page cache for both measurements
     library = timed(get)
     mounted = timed(read)
     (folder / "copy").unlink()
@@ -83,7 +82,7 @@ def listed(folder: Path) -> None:
 
 
 def timed(work: Callable[[], object]) -> float:
-    """Its seconds."""
+    """Run `work` and return its duration in seconds."""
     begun = time.perf_counter()
     work()
     return time.perf_counter() - begun

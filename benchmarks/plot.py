@@ -1,9 +1,9 @@
-"""A picture of a benchmark's JSON: one bar for each figure, its median, with its spread as a line.
+"""Plot a benchmark's JSON report, with a bar for each median and a line for its spread.
 
     python -m benchmarks.plot FIGURES.json [--of ratios_of_time] [--out FIGURES.svg]
 
-Bars of one kind of figure share a scale; kinds stand below each other. --of picks the figures
-whose path in the document contains the word.
+Bars of the same metric share a scale, and the metrics are stacked vertically. --of selects the
+results whose path in the report contains the given word.
 """
 
 from __future__ import annotations
@@ -22,10 +22,9 @@ ROW_HEIGHT, HEADING_HEIGHT, MARGIN = 22, 34, 10
 
 @dataclass(frozen=True, slots=True)
 class Spread:
-    """A figure that was measured several times, as :func:`filegrid.monitoring.statistics.spread`
-    tells it.
+    """A repeated measurement, as summarized by :func:`filegrid.monitoring.statistics.spread`.
 
-    :ivar path: where it stands in the document, its own name last or first.
+    :ivar path: the keys that lead to it in the report.
     """
 
     path: tuple[str, ...]
@@ -43,7 +42,7 @@ def main() -> None:
     document = json.loads(options.figures.read_text())
     found = [one for one in spreads(document) if options.of in "/".join(one.path)]
     if not found:
-        raise SystemExit("the document has no such figure")
+        raise SystemExit("the report has no matching results")
     title = f"{document.get('machine', '')}, Python {document.get('python', '')}"
     out = options.out or options.figures.with_suffix(".svg")
     out.write_text(picture(title, grouped(found)))
@@ -51,7 +50,7 @@ def main() -> None:
 
 
 def spreads(document: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator[Spread]:
-    """All figures in the document that have a median and a spread."""
+    """Yield all results in the report that have a median and a spread."""
     for name, value in document.items():
         if not isinstance(value, Mapping):
             continue
@@ -62,10 +61,10 @@ def spreads(document: Mapping[str, Any], path: tuple[str, ...] = ()) -> Iterator
 
 
 def grouped(found: list[Spread]) -> dict[str, list[tuple[str, Spread]]]:
-    """Kinds of figure, each with its bars' labels.
+    """Group the results by metric, each with the label of its bar.
 
-    Where the same name ends several paths it is the kind (`mib_per_second` of put and of get);
-    otherwise what the figures stand in is (`ratios_of_time`).
+    A name that ends several paths is the metric (`mib_per_second` of put and of get). Otherwise the
+    enclosing key is (`ratios_of_time`).
     """
     names = [one.path[-1] for one in found]
     groups: dict[str, list[tuple[str, Spread]]] = {}
@@ -79,7 +78,7 @@ def grouped(found: list[Spread]) -> dict[str, list[tuple[str, Spread]]]:
 
 
 def picture(title: str, groups: Mapping[str, list[tuple[str, Spread]]]) -> str:
-    """The SVG."""
+    """Return the chart as SVG."""
     parts = []
     top = MARGIN + ROW_HEIGHT
     parts.append(_text(MARGIN, top - 6, title))

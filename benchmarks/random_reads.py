@@ -1,11 +1,11 @@
-"""64 KiB at random offsets of one large file that is in memory, short-circuit and over TLS.
+"""Measure random 64 KiB reads of a large cached file, with short-circuit reads and over TLS.
 
     python -m benchmarks.random_reads [--mib 1024] [--reads 2000] [--runs 5] [--in-flight 1]
         [--folder DIR] [--json FILE]
 
-One read at a time, or as many as is said, every block checked. Beside it the floor: as many bytes
-asked of a blocking TLS socket in another process, which has them in memory, and hashed here. The
-three take turns.
+--in-flight sets the concurrency, and every block is verified. The baseline fetches and hashes the
+same number of bytes from another process's memory over a blocking TLS socket. The three variants
+alternate.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ from filegrid.net.pki.credentials import Credentials
 PATH = "/large"
 
 WARM_READS = 200
-"""Before those that count: connections are made, and the digests of blocks read."""
+"""The number of unmeasured warm-up reads, which open connections and load block digests."""
 
 
 def main() -> None:
@@ -98,7 +98,7 @@ def main() -> None:
 def large_file(
     mib: int, folder: Path | None
 ) -> Iterator[tuple[LocalGrid, filegrid.Grid, GridClient]]:
-    """A grid with a file at `PATH`, and a client of it to which no server lends files."""
+    """Yield a grid with a file at `PATH`, a normal client, and one without short-circuit reads."""
     with local_grid(folder=folder) as local, filegrid.connect(str(local.grid_file)) as grid:
         with grid.open(PATH, "wb") as file:
             for _ in range(mib):
@@ -109,7 +109,7 @@ def large_file(
 
 @contextmanager
 def without_short_circuit(grid: filegrid.Grid, file: Path) -> Iterator[GridClient]:
-    """A client beside it to which no server lends files, as on another machine."""
+    """Yield a client without short-circuit reads, as if it were on another machine."""
     settings = load_client(file)
     identity = Credentials(settings.tls.certificate, settings.tls.authority).identity
     runtime = replace(grid.client.access.runtime, lending=None)
@@ -130,12 +130,12 @@ async def _read(client: GridClient, offsets: list[int], in_flight: int) -> list[
     return await many(read, len(offsets), in_flight)
 
 
-# The floor.
+# The baseline.
 
 
 @contextmanager
 def floor(paper: Paper) -> Iterator[tuple[ssl.SSLSocket, int]]:
-    """A connection to a process that answers each byte with a block, and its id."""
+    """Yield a connection to a process that answers each byte with a block, and its process ID."""
     spawn = multiprocessing.get_context("spawn")
     ours, theirs = spawn.Pipe()
     process = spawn.Process(target=_serve, args=(theirs, paper), daemon=True)

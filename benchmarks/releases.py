@@ -1,10 +1,10 @@
-"""Many small files by one `put -r`, with this installation and others in turn.
+"""Compare `put -r` of many small files between this installation and others.
 
     python -m benchmarks.releases [--files 8000] [--runs 5] [--json FILE] [OTHER/bin/filegrid ...]
 
-Each gets a new grid for each run, by its own command alone. Measured are the seconds until `put -r`
-ends, and until every file has all its replicas on chunk servers; and the most that a head took of
-memory and of its disk. The files have 1 to 5,600 bytes, a hundred to a folder.
+Each installation starts a new grid with its own command for each run. The benchmark measures the
+time until `put -r` ends, the time until all replicas are on chunk servers, and the peak memory and
+disk use of a head. The files have 1 to 5,600 bytes, with a hundred in each folder.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ REPLICAS = 3
 
 LOOK_SECONDS = 0.5
 SETTLE_SECONDS = 300.0
-"""After `put -r`, at most."""
+"""The timeout for flushing all files after `put -r` has ended."""
 
 
 def make_files(folder: Path, count: int) -> None:
@@ -44,7 +44,7 @@ def make_files(folder: Path, count: int) -> None:
 
 @contextmanager
 def disks_watched(folders: list[Path]) -> Iterator[list[float]]:
-    """How many MiB each of them takes, now and then."""
+    """Periodically sample the disk usage of each folder, in MiB."""
     seen, over = [0.0], threading.Event()
 
     def look() -> None:
@@ -62,7 +62,7 @@ def disks_watched(folders: list[Path]) -> Iterator[list[float]]:
 
 def one_run(command: Path, source: Path, files: int) -> dict[str, float]:
     def filegrid(*words: str | Path) -> bytes:
-        # Elsewhere, so that it finds nothing of this checkout.
+        # Run in another folder, so that the command imports nothing from this checkout.
         return subprocess.check_output([command, *words], cwd=source.parent)
 
     with tempfile.TemporaryDirectory(dir=source.parent) as temporary:
@@ -76,7 +76,8 @@ def one_run(command: Path, source: Path, files: int) -> dict[str, float]:
                 filegrid("put", "-r", source, "/files", *grid)
                 put_at = time.perf_counter()
                 while True:
-                    # By what the servers hold: the count of chunks has those that wait at heads.
+                    # Count replicas on the servers, because the chunk total includes unflushed
+                    # inline data.
                     status = json.loads(filegrid("status", "--json", *grid))
                     held = sum(one["chunks"] for one in status["chunk_servers"])
                     if held >= REPLICAS * files and is_whole(status["chunks"]):

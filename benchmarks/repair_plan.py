@@ -1,10 +1,10 @@
-"""What it takes to plan a dead server's repair: 100 servers, a million chunks, in one process.
+"""Measure repair planning for a dead server, with 100 servers and a million chunks.
 
     python -m benchmarks.repair_plan [--servers 100] [--chunks 1000000]
 
-The namespace and the locations are real databases. A server is declared dead; measured is the
-processor time of looking at all that it held, and of planning a copy of each of these, in turns as
-the leading head does it, with the answers of the chunk servers made up.
+The benchmark runs in one process, with real namespace and location databases and simulated chunk
+servers. It declares a server dead, then measures the CPU time to scan its chunks and to plan a copy
+of each, tick by tick as the leader does.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ GROUP = 10_000
 def fill(
     database: sqlite3.Connection, locations: Locations, servers: list[Candidate], chunks: int
 ) -> None:
-    """Rows as publications and reports make them."""
+    """Insert the rows that publishing files and chunk reports would create."""
     rng = random.Random(1)
     held: dict[str, list[Chunk]] = {server.name: [] for server in servers}
     database.execute("BEGIN")
@@ -66,7 +66,7 @@ def fill(
 
 def measure(servers: int, chunks: int) -> dict[str, float]:
     gc.collect()
-    gc.freeze()  # as every node does when it starts
+    gc.freeze()  # as every node does at startup
     everybody = [
         Candidate(
             name=f"chunk-{number}",
@@ -92,7 +92,7 @@ def measure(servers: int, chunks: int) -> dict[str, float]:
         locations = Locations()
         begun = time.process_time()
         fill(database, locations, everybody, chunks)
-        print(f"made in {time.process_time() - begun:.0f} s of processor time", flush=True)
+        print(f"built the databases in {time.process_time() - begun:.0f} s of CPU time", flush=True)
         return plan_all(namespace, locations, everybody)
 
 

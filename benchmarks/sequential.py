@@ -1,10 +1,10 @@
-"""Put and get of one large file, beside the machine's floor and the naive way, in the same run.
+"""Measure put and get of one large file against the machine's baseline and a naive design.
 
     python -m benchmarks.sequential [--mib 1024] [--runs 5] [--folder DIR] [--json FILE]
 
-Starts a grid in a temporary folder below DIR, then does in turn, so often: the floor's put, the
-grid's, the naive one; the floor's get with caches dropped, the grid's, the naive one. Needs some
-four times the size of the file of space. The contents are compared once.
+The benchmark starts a temporary grid below DIR. Each run does a put and then a get with cold
+caches, for the baseline, the grid and the naive design in turn. It needs free space of about four
+times the file size. Each run also verifies the contents.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
 SETTLE_SECONDS = 1.0
-"""Between two pieces of work: what the disk still does of one shall not slow the next."""
+"""The pause between two workloads, so that the writeback of one does not slow the next."""
 
 
 def main() -> None:
@@ -70,7 +70,7 @@ def make_source(path: Path, size: int) -> None:
 
 
 class Sequential:
-    """The pieces of work, in turn, and what they took."""
+    """The sequence of transfers and their measurements."""
 
     def __init__(self, local: LocalGrid, floor: plain.Floor, source: Path, *, naive: bool) -> None:
         self._local = local
@@ -114,7 +114,7 @@ class Sequential:
         if cold:
             drop_caches(self._local.folder)
             drop_caches(self._source.parent)
-            with open(self._source, "rb") as file:  # what is sent is read beforehand
+            with open(self._source, "rb") as file:  # keep the source file cached
                 while file.read(MIB):
                     pass
         time.sleep(SETTLE_SECONDS)
@@ -140,7 +140,7 @@ class Sequential:
     def _compare(self, grid: filegrid.Grid) -> None:
         with open(self._source, "rb") as source, grid.open("/bench", "rb") as copy:
             while piece := source.read(16 * MIB):
-                assert copy.read(16 * MIB) == piece, "the grid gave back something else"
+                assert copy.read(16 * MIB) == piece, "the grid returned different data"
 
 
 RATIOS = (
@@ -152,7 +152,7 @@ RATIOS = (
 
 
 class _Sink:
-    """Counts what comes."""
+    """A file-like object that counts and discards the bytes written to it."""
 
     def __init__(self) -> None:
         self.size = 0

@@ -1,16 +1,16 @@
-"""Small files: written, read, and whole folders, beside the floor of the same run.
+"""Measure writes and reads of small files and whole folders against baselines of the same run.
 
     python -m benchmarks.small_files [--files N] [--runs 5] [--folders] [--sync-ms N] [--json FILE]
 
-Starts a grid of three chunk servers, and measures files of 4 KiB in three replicas, from one client
-with one and with 64 in flight. There are two floors: the same bytes into a file of its own in each
-of three folders of the same disk, each synced, one after the other; and the steps of a file that
-travels alone, between processes that have nothing to decide (benchmarks/steps.py).
+The benchmark starts a grid with three chunk servers. One client transfers 4 KiB files with three
+replicas, with 1 and with 64 in flight. One baseline writes and syncs the same bytes sequentially in
+three folders on the same disk. The other performs only the network and disk steps of an unbatched
+file (benchmarks/steps.py).
 
-With --folders also `put -r`, `get -r` and `rm -r` of this Python's standard library, each a process
-beside what `cp -r` to three folders with an fsync of each file takes. With --sync-ms each fsync and
-fdatasync of the nodes, and of the floors, takes so much longer, as on a slower disk; not those of
-SQLite, for which nobody waits.
+--folders also runs `put -r`, `get -r` and `rm -r` on this Python's standard library, and compares
+them with `cp -r` to three folders with an fsync of each file. --sync-ms adds a delay to every fsync
+and fdatasync of the nodes and the baselines, to emulate a slower disk. SQLite's syncs are not
+delayed, because no request waits for them.
 """
 
 from __future__ import annotations
@@ -43,18 +43,19 @@ FILE_BYTES = 4096
 REPLICAS = 3
 
 SLICES = 5
-"""What is compared is done in turn, so many times a part of it: the speed of a machine that others
-use as well changes within seconds."""
+"""The number of interleaved slices of each workload. The speed of a shared machine changes within
+seconds, so the workloads that are compared must alternate.
+"""
 
 ONE_AT_A_TIME_SHARE = 8
-"""With one in flight only this part of the files is moved: it takes so much longer."""
+"""The divisor of the file count for runs with one request in flight, which are much slower."""
 
 Operation = Callable[[int], Coroutine[Deferred[Any], Any, object]]
 Figures = dict[str, list[float]]
 
 
 async def many(operation: Operation, count: int, in_flight: int) -> list[float]:
-    """Run the operation `count` times; how many seconds each took."""
+    """Run the operation `count` times, and return the latency of each call in seconds."""
     numbers = iter(range(count))
     took = []
 
@@ -85,7 +86,7 @@ def in_turn(
     *,
     slices: int = SLICES,
 ) -> dict[str, dict[str, float]]:
-    """Do each of these `count` times; the figures of each."""
+    """Run each workload `count` times in interleaved slices, and return the results of each."""
     took: dict[str, list[float]] = {name: [] for name in works}
     uses: dict[str, list[Use]] = {name: [] for name in works}
     each = count // slices
@@ -128,7 +129,7 @@ def one_run(
 
         async def read(number: int, folder: str = folder) -> None:
             if await client.read_bytes(f"{folder}/{number}") != data:
-                raise AssertionError("the grid gave other bytes")
+                raise AssertionError("the grid returned different data")
 
         async def create(number: int, folder: str = folder) -> None:
             await client.write_bytes(f"{folder}/empty-{number}", b"")
@@ -177,7 +178,7 @@ os.pwritev = slowed(os.pwritev, lambda fd, pieces, offset, flags=0: flags & os.R
 
 @contextmanager
 def slow_syncs(milliseconds: float) -> Iterator[None]:
-    """Let every sync of this process, and of those that it starts, take so much longer."""
+    """Add a delay to every sync in this process and in the processes that it starts."""
     if not milliseconds:
         yield
         return
@@ -187,7 +188,7 @@ def slow_syncs(milliseconds: float) -> Iterator[None]:
         mock.patch.multiple(os, fsync=os.fsync, fdatasync=os.fdatasync, pwritev=os.pwritev),
         mock.patch.dict(os.environ, PYTHONPATH=folder),
     ):
-        (Path(folder) / "sitecustomize.py").write_text(code)  # Python runs it at its start
+        (Path(folder) / "sitecustomize.py").write_text(code)  # Python runs it at startup
         exec(compile(code, "sitecustomize", "exec"), {})
         yield
 
@@ -212,14 +213,14 @@ def floor(folder: Path, files: int) -> dict[str, float]:
 
 
 def library(folder: Path) -> Path:
-    """A copy of the standard library's sources, without what was compiled or installed."""
+    """Copy the standard library's sources, without compiled files or installed packages."""
     left_out = shutil.ignore_patterns("__pycache__", "site-packages", "*.so", "*.a")
     source = Path(sysconfig.get_path("stdlib"))
     return Path(shutil.copytree(source, folder / "library", ignore=left_out))
 
 
 def copy_synced(source: Path, target: Path) -> int:
-    """To three folders, each file synced; how many files there are."""
+    """Copy `source` to three folders, syncing each file, and return the number of files."""
     count = 0
     for replica in range(REPLICAS):
         for path in sorted(source.rglob("*")):

@@ -1,11 +1,11 @@
-"""What clients feel when a chunk server stops answering and its connections stay up.
+"""Measure client latency while a chunk server stalls with its connections open.
 
     python -m benchmarks.stalled [--writes] [--mib 256] [--stalls 5] [--seconds 8] [--folder DIR]
         [--json FILE]
 
-A client reads 64 KiB at random offsets of a file that is in memory, one at a time, over the
-network, or writes new files of 4 KiB; one server that has replicas of the large file is stopped for
-a while (SIGSTOP), again and again. Beside each other: the calls just before, and those meanwhile.
+A client makes sequential requests over the network: random 64 KiB reads of a cached file, or writes
+of new 4 KiB files. A server that holds replicas of the large file is repeatedly paused with
+SIGSTOP. The report compares the latencies just before and during each stall.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from filegrid.model import BLOCK_BYTES
 from filegrid.monitoring.statistics import Figures
 
 SETTLE_SECONDS = 30.0
-"""After a stall: the server is trusted again by its head, and avoided by no client."""
+"""The wait after a stall, until the head trusts the server again and no client avoids it."""
 
 
 def main() -> None:
@@ -91,7 +91,7 @@ async def _write_for(client: GridClient, seconds: float) -> list[float]:
 
 
 async def _repeat(call: Callable[[int], Awaitable[None]], seconds: float) -> list[float]:
-    """How long each call took, one after the other."""
+    """Make sequential calls for `seconds`, and return the latency of each."""
     latencies: list[float] = []
     end = time.perf_counter() + seconds
     while (begun := time.perf_counter()) < end:

@@ -1,9 +1,9 @@
-"""The floor of one small file alone: the steps that it takes, with nothing to decide on the way.
+"""The baseline for a single small file: only the network and disk steps, without any logic.
 
-A write asks three processes at once, each of which appends 4 KiB to a file and syncs it; then a
-fourth, which does the same while two more do it for it, and adds a row to a database. A read asks
-the fourth, and then one of the three. As in a grid each is a reactor with threads for its disk, and
-they speak protobuf over mutual TLS; but there are no files, no names, no deadlines and no errors.
+A write goes to three processes at once, and each appends 4 KiB to a file and syncs it. It then goes
+to a fourth, which does the same together with two followers and inserts a database row. A read asks
+the fourth process and then one of the three. As in a grid, each process is a reactor with disk
+threads that speaks protobuf over mutual TLS. There are no files, names, deadlines or errors.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ STORES, FOLLOWERS = 3, 2
 
 
 class Peer(Framed):
-    """Asks one question after the other."""
+    """A client connection whose replies arrive in request order."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -51,7 +51,7 @@ class Peer(Framed):
 
 
 class Node(Framed):
-    """Keeps what is written, alone or with others."""
+    """A server that stores each write, and replicates it to its followers if it has any."""
 
     def __init__(self, runtime: Runtime, file: int, database: Path, others: Sequence[Peer]) -> None:
         super().__init__()
@@ -116,7 +116,7 @@ async def meet(runtime: Runtime, port: int) -> Peer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Steps:
-    """What a client takes; :ivar pids: of the processes that take part."""
+    """The ports and process IDs of the baseline's servers."""
 
     pids: dict[str, int]
     stores: list[int]
@@ -144,16 +144,16 @@ class Walk:
 
 @contextmanager
 def steps(tls: tuple[Path, Path], folder: Path) -> Iterator[Steps]:
-    """The processes; their files are in `folder`.
+    """Start the baseline's processes, with their files in `folder`, and stop them on exit.
 
-    :param tls: the certificate that all of them show, and its authority.
+    :param tls: the certificate that all of them present, and its authority.
     """
     spawn = multiprocessing.get_context("spawn")
     processes, ports = [], []
     try:
         for number in range(STORES + FOLLOWERS + 1):
             ours, theirs = spawn.Pipe()
-            others = ports[STORES:]  # the last one leads the two before it
+            others = ports[STORES:]  # the last process leads the two before it
             others = others if len(others) == FOLLOWERS else []
             process = spawn.Process(
                 target=_serve, args=(theirs, tls, folder / f"log-{number}", others), daemon=True

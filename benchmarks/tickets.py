@@ -1,11 +1,11 @@
-"""What tickets cost a small read: the same reads with a grant to everybody, and without, in turn.
+"""Measure the cost of tickets for small reads, by alternating runs with and without a grant.
 
     python -m benchmarks.tickets [--reads 1000] [--runs 5] [--base-port N] [--json FILE]
 
-Processor time of all processes for each read: of 64 KiB of a file that is open, over TLS, where the
-chunk server alone looks at the ticket; and of a whole file of 4 KiB, which the head opens, looks up
-the reader's rights for, and makes the ticket of. Then what it takes to make and to check one
-alone.
+The benchmark reports the CPU time of all processes per read in two cases. In a 64 KiB read of an
+open file over TLS, only the chunk server checks the ticket. In a read of a whole 4 KiB file, the
+head also checks permissions and issues the ticket. Issuing and checking a ticket are also timed in
+isolation.
 """
 
 from __future__ import annotations
@@ -34,7 +34,9 @@ LARGE_BYTES = 32 * 1024 * 1024
 SMALL_BYTES = 4096
 
 SETTLING_SECONDS = 3.0
-"""Chunk servers hear of the first grant, and of the last that goes, with a heartbeat."""
+"""The wait for a heartbeat to notify chunk servers of the first grant or the removal of the
+last.
+"""
 
 Reading = Callable[[GridClient, int], Coroutine[Deferred[Any], Any, None]]
 
@@ -75,7 +77,7 @@ def main() -> None:
 
 
 def _alone_us() -> dict[str, float]:
-    """A ticket by itself."""
+    """Return the microseconds to issue and to check one ticket."""
     keys = TicketKeyring(period=1, newest=1, secrets=(os.urandom(SECRET_BYTES),))
     chunk_id = os.urandom(16)
     ticket = keys.maker("client")(chunk_id)
@@ -95,7 +97,7 @@ def _cpu_ms(
     read: Callable[[int], Coroutine[Deferred[Any], Any, None]],
     options: argparse.Namespace,
 ) -> float:
-    grid.runner.run(lambda: read(options.reads // 10))  # connections and digests are there then
+    grid.runner.run(lambda: read(options.reads // 10))  # warm up connections and digests
     with Watch(pids_of(local)) as watch:
         grid.runner.run(lambda: read(options.reads))
     return 1000 * watch.use.all_cpu_seconds / options.reads

@@ -1,11 +1,11 @@
-"""The data plane's transport beside Twisted's own TLS and blocking sockets: the same bytes.
+"""Compare FileGrid's data transport with Twisted's TLS transport and with blocking sockets.
 
     python -m benchmarks.transport [--mib 1024] [--runs 5] [--json FILE]
 
-One process sends from memory over loopback, a second takes the bytes and passes them on as they
-come, a third takes them and drops them, under mutual TLS 1.3 with the same certificates and
-cipher. The three kinds take turns. Prints processor seconds a GiB of all three processes together,
-from the first byte to the last, and the speed.
+One process sends from memory over loopback, a second relays the bytes, and a third discards them.
+All variants use mutual TLS 1.3 with the same certificates and cipher, and they alternate. The
+report gives the throughput and the CPU seconds per GiB of all three processes, from the first byte
+to the last.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from filegrid.net.reactor import make_runtime
 from filegrid.runtime import Bytes
 
 PIECE_BYTES = 512 * 1024
-"""Written at once; smaller ones cost Twisted's own transport more."""
+"""The size of one write. Smaller writes are more expensive for Twisted's transport."""
 
 CONNECT_SECONDS = 10.0
 WAIT_SECONDS = 300.0
@@ -86,7 +86,7 @@ def _paper(folder: Path) -> Paper:
 
 
 def _transfer(kind: str, paper: Paper, size: int) -> tuple[float, float]:
-    """Processor seconds of all ends, and seconds by the clock."""
+    """Run one transfer, and return the CPU seconds of all processes and the elapsed seconds."""
     spawn = multiprocessing.get_context("spawn")
     ends = []
     port = 0
@@ -105,11 +105,11 @@ def _transfer(kind: str, paper: Paper, size: int) -> tuple[float, float]:
 
 def _received(pipe: Connection) -> Any:
     if not pipe.poll(WAIT_SECONDS):
-        raise SystemExit("one of the two processes says nothing")
+        raise SystemExit("a benchmark process did not respond")
     return pipe.recv()
 
 
-# In the three processes.
+# Code that runs in the three processes.
 
 
 def _run(what: str, kind: str, paper: Paper, size: int, port: int, pipe: Connection) -> None:
@@ -121,7 +121,7 @@ def _run(what: str, kind: str, paper: Paper, size: int, port: int, pipe: Connect
 
 
 class _Meter:
-    """Counts the bytes, and tells what they took."""
+    """A byte counter that reports the CPU time and elapsed time of a transfer."""
 
     def __init__(self, size: int, pipe: Connection) -> None:
         self.size = self.left = size
@@ -132,7 +132,7 @@ class _Meter:
         self._begun = time.process_time(), time.perf_counter()
 
     def next_piece(self) -> memoryview:
-        """The next bytes to send; empty at the end."""
+        """Return the next bytes to send, or an empty view at the end."""
         piece = self._piece[: self.left]
         self.left -= len(piece)
         return piece
@@ -164,7 +164,7 @@ def _run_reactor(what: str, kind: str, paper: Paper, port: int, meter: _Meter) -
 
 
 class _Ours:
-    """FileGrid's own network."""
+    """FileGrid's transport."""
 
     wrap: Callable[[memoryview], Bytes] = memoryview
 
@@ -184,7 +184,7 @@ class _Ours:
 class _Stock:
     """Twisted's TLS, with the same certificates and cipher."""
 
-    wrap = bytes  # what it takes
+    wrap = bytes  # Twisted accepts only bytes
 
     def __init__(self, loop: Any, credentials: Credentials) -> None:
         self._loop = loop
@@ -227,7 +227,7 @@ class _Taker(Protocol):
 
 
 class _Back(Protocol):
-    """The end of who passes on that takes."""
+    """The receiving side of the relay."""
 
     ahead: _Ahead
 
@@ -253,7 +253,7 @@ class _Back(Protocol):
 
 
 class _Ahead(Protocol):
-    """The end of who passes on that gives."""
+    """The sending side of the relay."""
 
     back: _Back
 
@@ -290,7 +290,7 @@ class _Giver(Protocol):
             self.transport.unregisterProducer()
 
     def stopProducing(self) -> None:
-        """The connection is gone; connectionLost says so."""
+        """Do nothing, because connectionLost handles the closed connection."""
 
     def dataReceived(self, data: Bytes) -> None:
         self._meter.end()
