@@ -133,7 +133,7 @@ class Sequential:
 
     def _get(self, grid: filegrid.Grid) -> float:
         sink = _Sink()
-        grid.get("/bench", sink)  # type: ignore[arg-type]  # all that is asked of it is write
+        grid.get("/bench", sink)  # type: ignore[arg-type]  # only write() is called
         assert sink.size == self._size
         return sink.first_at - sink.made_at
 

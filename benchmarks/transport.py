@@ -97,10 +97,10 @@ def _transfer(kind: str, paper: Paper, size: int) -> tuple[float, float]:
         if what != "give":
             port = _received(ours)
         ends.append((end, ours))
-    told = [_received(ours) for _, ours in ends]
+    results = [_received(ours) for _, ours in ends]
     for end, _ in ends:
         end.join(CONNECT_SECONDS)
-    return sum(cpu for cpu, _ in told), told[-1][1]
+    return sum(cpu for cpu, _ in results), results[-1][1]
 
 
 def _received(pipe: Connection) -> Any:

@@ -145,7 +145,7 @@ class Twins(TreeCase):
         self.assertEqual(self.failed, [])
         self.assertEqual(looks(back), looks(self.local))
         self.assertEqual(files_below(back), files_below(self.local))
-        self.assertIn("links lead out", *self.noted)
+        self.assertIn("outside the uploaded folder", *self.noted)
         found = self.run_(self.client.stat("/copy/inside"))
         self.assertEqual((found.kind, found.target, found.size), ("link", "shut/secret", 0))
         self.forget()

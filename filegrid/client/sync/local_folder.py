@@ -115,7 +115,7 @@ def gather(sources: Iterable[Path], *, recursive: bool) -> Found:
     names: set[str] = set()
     for source in sources:
         name = source.name if source.name not in ("", "..") else source.resolve().name
-        is_folder = os.path.isdir(source)  # noqa: PTH112 - Path's raises where it may not look
+        is_folder = os.path.isdir(source)  # noqa: PTH112 - Path.is_dir raises on EACCES
         if name in names:
             found.left_out.append(AlreadyExists("another source has this name", str(source)))
         elif is_folder and not recursive:

@@ -33,7 +33,13 @@ CHECKERS = (
 )
 """The checkers, in the order of their final checks. `ResourceLeaksChecker` closes the clients."""
 
-DRILLS = {drill.__name__: drill for drill in (Undisturbed, Heard, Apart, Prompt, Resumed)}
+DRILLS = {
+    "Undisturbed": Undisturbed,
+    "Heard": Heard,
+    "Apart": Apart,
+    "Prompt": Prompt,
+    "Resumed": Resumed,
+}
 """Checkers that inject a fault of their own into the recovered grid. A drill takes as long as the
 fault phase of a short run, so each run has only one.
 """

@@ -224,7 +224,9 @@ class Transfers(CommandCase):
         self.assertEqual((piped["content_type"], piped["mode"], piped["md5"]), ("a/b", None, None))
         (self.folder / "d").mkdir(mode=0o750)
         (self.folder / "d" / "link").symlink_to("../f")
-        self.assertIn("lead out", self.result("put", "-r", self.folder / "d", "/d")[2])
+        self.assertIn(
+            "outside the uploaded folder", self.result("put", "-r", self.folder / "d", "/d")[2]
+        )
         lines = self.do("ls", "-l").splitlines()
         self.assertEqual([line.split()[0] for line in lines], ["drwxr-x---", "-rw-r-----", "-"])
         self.assertEqual(len({line.index(":") for line in lines}), 1)

@@ -123,7 +123,7 @@ class Syncs(SyncCase):
         for source, target in ((empty, "grid:/copy"), ("grid:/empty", self.back)):
             with self.assertRaises(GridError) as caught:
                 self.sync(source, target, delete=True)
-            self.assertIn("is its disk mounted?", str(caught.exception))
+            self.assertIn("check that its disk is mounted", str(caught.exception))
         (self.local / "a").unlink()
         real = os.scandir
 
