@@ -62,7 +62,7 @@ class Echo(Framed):
         return frame
 
 
-class Asker(Framed):
+class EchoClient(Framed):
     """A client that makes `count` calls, `in_flight` at a time. `done` fires with the duration."""
 
     def __init__(self, in_flight: int, count: int) -> None:

@@ -16,7 +16,7 @@ import time
 from collections import Counter
 from pathlib import Path
 
-MOST_BYTES = 256 * 1024
+MAX_BYTES = 256 * 1024
 """The maximum size of a read or write."""
 
 
@@ -38,7 +38,7 @@ class Exerciser:
         """
         ways = (
             *(self.read, self.read, self.write, self.write, self.write_mapped, self.read_mapped),
-            *(self.truncate, self.append, self.sync, self.open_anew),
+            *(self.truncate, self.append, self.sync, self.reopen),
         )
         way = self._random.choice(ways)
         way()
@@ -91,13 +91,13 @@ class Exerciser:
     def sync(self) -> None:
         os.fsync(self._file)
 
-    def open_anew(self) -> None:
+    def reopen(self) -> None:
         os.close(self._file)
         self._file = os.open(self._path, os.O_RDWR)
 
     def _range(self, size: int) -> tuple[int, int]:
         start = self._random.randrange(size + 1)
-        return start, min(size, start + self._random.randrange(MOST_BYTES))
+        return start, min(size, start + self._random.randrange(MAX_BYTES))
 
     def _expect(self, start: int, data: bytes) -> None:
         self._expected += bytes(max(0, start - len(self._expected)))

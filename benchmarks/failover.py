@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import filegrid
-from benchmarks.measuring import Watch, latencies_ms, local_grid, pids_of, report
+from benchmarks.measuring import ResourceMeter, latencies_ms, local_grid, pids_of, report
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import rounded, spread
 
@@ -80,7 +80,7 @@ def leader_of(grid: filegrid.Grid) -> str:
 
 def undisturbed(local: LocalGrid, load: Load) -> dict[str, float]:
     begun = time.monotonic()
-    with Watch(pids_of(local)) as watch:
+    with ResourceMeter(pids_of(local)) as watch:
         time.sleep(WATCH_SECONDS)
     took = load.since(begun)
     return {

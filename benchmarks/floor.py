@@ -33,7 +33,7 @@ _DONE = b"+"
 
 
 @dataclass(frozen=True, slots=True)
-class Paper:
+class TlsFiles:
     """Certificates for both sides of every connection."""
 
     certificate: str
@@ -52,7 +52,7 @@ class Paper:
 class Hop:
     """A baseline server process and the port that it listens on."""
 
-    def __init__(self, paper: Paper, file: Path, onward: tuple[int, ...] = ()) -> None:
+    def __init__(self, paper: TlsFiles, file: Path, onward: tuple[int, ...] = ()) -> None:
         spawn = multiprocessing.get_context("spawn")
         ours, theirs = spawn.Pipe()
         self._process = spawn.Process(
@@ -72,7 +72,7 @@ class Hop:
 class Floor:
     """A chain of three hops, whose first also serves reads, and a proxy in front of three more."""
 
-    paper: Paper
+    paper: TlsFiles
     hops: list[Hop]
     proxy: Hop
     naive: list[Hop]
@@ -84,7 +84,7 @@ class Floor:
 
 
 @contextmanager
-def floor(paper: Paper, folder: Path) -> Iterator[Floor]:
+def floor(paper: TlsFiles, folder: Path) -> Iterator[Floor]:
     """Start the baseline's processes, with their files in `folder`, and stop them on exit."""
     files = [folder / f"floor-{number}" for number in (1, 2, 3)]
     hops: list[Hop] = []
@@ -122,7 +122,7 @@ def naive_get(floor: Floor, size: int) -> float:
     return first
 
 
-def _fetch(paper: Paper, port: int, what: bytes, offset: int, size: int) -> float:
+def _fetch(paper: TlsFiles, port: int, what: bytes, offset: int, size: int) -> float:
     begun, first = time.perf_counter(), 0.0
     with _connect(paper, port) as peer:
         peer.sendall(_REQUEST.pack(what, offset, size))
@@ -132,7 +132,7 @@ def _fetch(paper: Paper, port: int, what: bytes, offset: int, size: int) -> floa
     return first
 
 
-def _send_file(paper: Paper, port: int, what: bytes, source: Path, most: int) -> None:
+def _send_file(paper: TlsFiles, port: int, what: bytes, source: Path, most: int) -> None:
     with open(source, "rb", buffering=0) as file:
         size = source.stat().st_size
         for start in range(0, size, most):
@@ -147,13 +147,13 @@ def _send_file(paper: Paper, port: int, what: bytes, source: Path, most: int) ->
                 _answer(peer)
 
 
-def _connect(paper: Paper, port: int) -> ssl.SSLSocket:
+def _connect(paper: TlsFiles, port: int) -> ssl.SSLSocket:
     plain = socket.create_connection(("127.0.0.1", port))
     plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     return paper.context(ssl.PROTOCOL_TLS_CLIENT).wrap_socket(plain)
 
 
-def _serve(pipe: object, paper: Paper, file: Path, onward: tuple[int, ...]) -> None:
+def _serve(pipe: object, paper: TlsFiles, file: Path, onward: tuple[int, ...]) -> None:
     context = paper.context(ssl.PROTOCOL_TLS_SERVER)
     with socket.create_server(("127.0.0.1", 0)) as listener:
         pipe.send(listener.getsockname()[1])  # type: ignore[attr-defined]
@@ -164,7 +164,7 @@ def _serve(pipe: object, paper: Paper, file: Path, onward: tuple[int, ...]) -> N
 
 
 def _take(
-    peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
+    peer: ssl.SSLSocket, start: int, size: int, paper: TlsFiles, path: Path, onward: tuple[int, ...]
 ) -> None:
     """Receive, forward, hash and write piece by piece. Sync, and answer after the next hop."""
     behind = _connect(paper, onward[0]) if onward else None
@@ -191,7 +191,7 @@ def _take(
 
 
 def _give(
-    peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
+    peer: ssl.SSLSocket, start: int, size: int, paper: TlsFiles, path: Path, onward: tuple[int, ...]
 ) -> None:
     with open(path, "rb", buffering=0) as file:
         file.seek(start)
@@ -204,7 +204,7 @@ def _give(
 
 
 def _take_for_others(
-    peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
+    peer: ssl.SSLSocket, start: int, size: int, paper: TlsFiles, path: Path, onward: tuple[int, ...]
 ) -> None:
     """Act as the proxy: buffer a whole chunk, then send it to one replica at a time."""
     chunk = b"".join(bytes(piece) for piece in _receive(peer, size))
@@ -217,7 +217,7 @@ def _take_for_others(
 
 
 def _give_of_others(
-    peer: ssl.SSLSocket, start: int, size: int, paper: Paper, path: Path, onward: tuple[int, ...]
+    peer: ssl.SSLSocket, start: int, size: int, paper: TlsFiles, path: Path, onward: tuple[int, ...]
 ) -> None:
     with _connect(paper, onward[0]) as replica:
         replica.sendall(_REQUEST.pack(b"get", start, size))

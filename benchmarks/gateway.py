@@ -31,14 +31,14 @@ from boto3.s3.transfer import TransferConfig
 import filegrid
 from benchmarks.measuring import (
     MIB,
-    Use,
-    Watch,
+    ResourceMeter,
+    ResourceUsage,
     local_grid,
+    match_priority,
     pids_of,
-    rank_alike,
+    print_progress,
     report,
     throughput,
-    told,
 )
 from benchmarks.sequential import make_source
 from benchmarks.small_files import FILE_BYTES, many
@@ -65,7 +65,7 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as scratch, local_grid() as local:
         local.set_gateway_count(1)
         local.start("gateway-1")
-        rank_alike(pids_of(local).values())
+        match_priority(pids_of(local).values())
         write_environment(local)
         gateway = Gateway(local)
         source = Path(scratch) / "source"
@@ -138,7 +138,7 @@ class Large:
         self._gateway = gateway
         self._source = source
         self._target = source.with_name("target")
-        self.uses: dict[str, list[Use]] = {}
+        self.uses: dict[str, list[ResourceUsage]] = {}
 
     def run(self) -> None:
         s3: Any = boto3.client("s3")
@@ -158,10 +158,10 @@ class Large:
             grid.remove("/bench", recursive=True, now=True)
 
     def _watch(self, name: str, work: Callable[[], object]) -> None:
-        with Watch(pids_of(self._local)) as watch:
+        with ResourceMeter(pids_of(self._local)) as watch:
             work()
         self.uses.setdefault(name, []).append(watch.use)
-        told(f"{name}: {self._source.stat().st_size / MIB / watch.use.seconds:.0f} MiB/s")
+        print_progress(f"{name}: {self._source.stat().st_size / MIB / watch.use.seconds:.0f} MiB/s")
 
 
 def one_run(
@@ -171,10 +171,10 @@ def one_run(
     data = os.urandom(FILE_BYTES)
 
     def measure(name: str, work: Callable[[], object]) -> None:
-        with Watch() as watch:
+        with ResourceMeter() as watch:
             work()
         found.setdefault(name, []).append(count / watch.use.seconds)
-        told(f"{name}: {found[name][-1]:.0f} a second")
+        print_progress(f"{name}: {found[name][-1]:.0f} a second")
 
     with filegrid.connect(str(local.grid_file)) as grid, ThreadPoolExecutor(IN_FLIGHT) as threads:
         client = grid.client

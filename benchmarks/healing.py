@@ -28,9 +28,9 @@ import filegrid
 from benchmarks.measuring import (
     GIB,
     MIB,
-    Watch,
+    ResourceMeter,
     drop_caches,
-    is_whole,
+    is_fully_replicated,
     local_grid,
     pids_of,
     report,
@@ -134,8 +134,8 @@ def once(folder: Path, held_bytes: int, settings: dict[str, str]) -> dict[str, f
             killed_at = time.monotonic()
             local.kill(VICTIM)
             seen_at = until(grid, is_lost)
-            with Watch(pids_of(local)) as watch:
-                whole_at = until(grid, is_whole)
+            with ResourceMeter(pids_of(local)) as watch:
+                whole_at = until(grid, is_fully_replicated)
         calm, busy = reader.p99(begun, killed_at), reader.p99(seen_at, whole_at)
         check = [sys.executable, "-c", "from filegrid.cli.main import main; main()"]
         subprocess.run([*check, "--grid", str(local.grid_file), "fsck", "--verify"], check=True)

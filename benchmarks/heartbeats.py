@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import filegrid
-from benchmarks.measuring import Watch, report
+from benchmarks.measuring import ResourceMeter, report
 from filegrid.config.settings import load
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.deploy.local_home import Shape
@@ -61,7 +61,7 @@ def until_all_live(local: LocalGrid, servers: int) -> None:
 
 
 def percent_of_a_core(pid: int, seconds: float) -> float:
-    with Watch({"head": pid}) as watch:
+    with ResourceMeter({"head": pid}) as watch:
         time.sleep(seconds)
     return rounded(100 * watch.use.cpu_seconds["head"] / watch.use.seconds)
 

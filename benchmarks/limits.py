@@ -23,7 +23,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import filegrid
-from benchmarks.measuring import local_grid, pids_of, report, spreads, told
+from benchmarks.measuring import local_grid, pids_of, print_progress, report, spreads
 from benchmarks.random_reads import without_short_circuit
 from benchmarks.small_files import FILE_BYTES, ONE_AT_A_TIME_SHARE, Operation, measure
 from filegrid.client.grid import GridClient
@@ -190,7 +190,7 @@ def main() -> None:
                     **shares,
                 }
                 found.setdefault(name, []).append(figures)
-                told(f"run {run + 1} of {options.runs}: {name}")
+                print_progress(f"run {run + 1} of {options.runs}: {name}")
     report({name: spreads(runs) for name, runs in found.items()}, options.json)
 
 

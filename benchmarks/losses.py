@@ -20,14 +20,21 @@ from pathlib import Path
 from typing import Any
 
 import filegrid
-from benchmarks.measuring import MIB, Watch, is_whole, local_grid, pids_of, report
+from benchmarks.measuring import (
+    MIB,
+    ResourceMeter,
+    is_fully_replicated,
+    local_grid,
+    pids_of,
+    report,
+)
 from filegrid.client.blocking import Grid
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import rounded
 
 MAX_SECONDS = 180.0
 
-UNDER_WAY_SECONDS = 0.3
+KILL_DELAY_SECONDS = 0.3
 """The delay between starting the transfers and killing the servers."""
 
 
@@ -71,7 +78,7 @@ def until_whole(grid: Grid, least_live: int) -> None:
         status = grid.status()
         dead = sum(one["state"] == "dead" for one in status["chunk_servers"])
         counts = status["chunks"]
-        if len(status["chunk_servers"]) - dead == least_live and is_whole(counts):
+        if len(status["chunk_servers"]) - dead == least_live and is_fully_replicated(counts):
             return
         time.sleep(0.1)
     raise SystemExit(f"redundancy was not restored after {MAX_SECONDS:g} s: {counts}")
@@ -79,16 +86,16 @@ def until_whole(grid: Grid, least_live: int) -> None:
 
 def lose(local: LocalGrid, count: int, size: int, kills: list[list[str]]) -> list[dict[str, Any]]:
     """Kill each group of servers in turn during transfers, and return the results for each."""
-    told = []
+    results = []
     with filegrid.connect(local.grid_file) as grid:
         contents = {f"/old-{number}": os.urandom(size) for number in range(count)}
         with ThreadPoolExecutor(8) as pool:
             list(pool.map(lambda one: grid.write_bytes(*one), contents.items()))
         live = 5
         for number, victims in enumerate(kills):
-            with Watch(pids_of(local)) as watch:
+            with ResourceMeter(pids_of(local)) as watch:
                 running = Transfers(grid, contents, count, size, f"new{number}")
-                time.sleep(UNDER_WAY_SECONDS)
+                time.sleep(KILL_DELAY_SECONDS)
                 killed_at = time.monotonic()
                 for victim in victims:
                     local.kill(victim)
@@ -101,7 +108,7 @@ def lose(local: LocalGrid, count: int, size: int, kills: list[list[str]]) -> lis
             for path, data in contents.items():
                 if grid.read_bytes(path) != data:
                     raise SystemExit(f"{path} differs from what was written")
-            told.append(
+            results.append(
                 {
                     "killed": victims,
                     "transfers": count,
@@ -119,7 +126,7 @@ def lose(local: LocalGrid, count: int, size: int, kills: list[list[str]]) -> lis
                     },
                 }
             )
-    return told
+    return results
 
 
 def main() -> None:

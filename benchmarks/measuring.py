@@ -60,13 +60,13 @@ def local_grid(
         try:
             local.start(*local.nodes)
             local.wait_ready(readiness(local))
-            rank_alike(pids_of(local).values())
+            match_priority(pids_of(local).values())
             yield local
         finally:
             local.down()
 
 
-def rank_alike(pids: Iterable[int]) -> None:
+def match_priority(pids: Iterable[int]) -> None:
     """Give the grid's processes the same scheduling weight as this process.
 
     Each node has its own session, and Linux divides CPU time between sessions. On a busy machine a
@@ -90,7 +90,7 @@ def pids_of(local: LocalGrid) -> dict[str, int]:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Use:
+class ResourceUsage:
     """The resources that a workload used.
 
     :ivar cpu_seconds: the CPU time, keyed by process name.
@@ -111,19 +111,19 @@ class Use:
         return max(self.peak_mib.values())
 
 
-class Watch:
+class ResourceMeter:
     """A context manager that measures elapsed time and the CPU time and memory of processes.
 
     :param pids: processes to measure in addition to this one and its terminated children.
     :ivar use: the result, available after the block ends.
     """
 
-    use: Use
+    use: ResourceUsage
 
     def __init__(self, pids: Mapping[str, int] | None = None) -> None:
         self._pids = {"client": os.getpid(), **(pids or {})}
 
-    def __enter__(self) -> Watch:
+    def __enter__(self) -> ResourceMeter:
         for pid in self._pids.values():
             with suppress(OSError):
                 Path(f"/proc/{pid}/clear_refs").write_text("5")  # reset the peak RSS
@@ -139,7 +139,7 @@ class Watch:
     ) -> None:
         seconds = time.perf_counter() - self._begun
         now = self._read_cpu()
-        self.use = Use(
+        self.use = ResourceUsage(
             seconds=seconds,
             cpu_seconds={name: now[name] - self._cpu.get(name, 0.0) for name in now},
             peak_mib={name: _peak_mib(pid) for name, pid in self._pids.items()},
@@ -185,7 +185,7 @@ def drop_caches(folder: Path) -> None:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def throughput(uses: Iterable[Use], moved_bytes: int) -> dict[str, Any]:
+def throughput(uses: Iterable[ResourceUsage], moved_bytes: int) -> dict[str, Any]:
     """Summarize the throughput, CPU time and memory of repeated runs of one transfer."""
     uses = list(uses)
     gibs = moved_bytes / GIB
@@ -213,12 +213,12 @@ def spreads(runs: Sequence[Figures]) -> dict[str, Figures]:
     return {figure: spread([one[figure] for one in runs]) for figure in runs[0]}
 
 
-def is_whole(counts: Mapping[str, Any]) -> bool:
+def is_fully_replicated(counts: Mapping[str, Any]) -> bool:
     """Return whether the chunk counts of a status show that every chunk is fully replicated."""
     return counts["healthy"] == counts["total"] and not counts["repairing"]
 
 
-def told(line: str) -> None:
+def print_progress(line: str) -> None:
     """Print a progress line to standard error, since standard output holds the report."""
     print(line, file=sys.stderr, flush=True)
 

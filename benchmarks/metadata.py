@@ -22,7 +22,15 @@ from pathlib import Path
 from typing import Any
 
 import filegrid
-from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, report, told
+from benchmarks.measuring import (
+    ResourceMeter,
+    ResourceUsage,
+    latencies_ms,
+    local_grid,
+    pids_of,
+    print_progress,
+    report,
+)
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
 
@@ -112,13 +120,13 @@ class Bench:
         echo = self._clients[0].ask(verb="echo", port=self._port, count=ECHOES, in_flight=in_flight)
         rates["echo"] = ECHOES / echo["seconds"]
         found = ", ".join(f"{verb} {rate:,.0f}/s" for verb, rate in rates.items())
-        told(f"run {number}: {found}")
+        print_progress(f"run {number}: {found}")
         return rates
 
     def _verb(self, verb: str, folder: str, number: int) -> float:
         leader = self._leader()
         workers = {f"worker-{place}": client.pid for place, client in enumerate(self._clients)}
-        with Watch(pids_of(self._local) | workers) as watch:
+        with ResourceMeter(pids_of(self._local) | workers) as watch:
             count, seconds, latencies = self._work(verb, folder)
         if number >= 0:
             self.seconds[verb] += latencies
@@ -161,7 +169,7 @@ class Bench:
         return str(status["leader"])
 
 
-def _by_role(use: Use, leader: str) -> dict[str, float]:
+def _by_role(use: ResourceUsage, leader: str) -> dict[str, float]:
     roles = {"worker": "client", "head": "standbys", "chunk": "others", "health": "others"}
     seconds = dict.fromkeys(("client", "leader", "standbys", "others"), 0.0)
     for name, cpu_seconds in use.cpu_seconds.items():

@@ -27,17 +27,17 @@ from pathlib import Path
 from blake3 import blake3
 
 import filegrid
-from benchmarks.floor import Paper
+from benchmarks.floor import TlsFiles
 from benchmarks.measuring import (
     MIB,
-    Use,
-    Watch,
+    ResourceMeter,
+    ResourceUsage,
     latencies_ms,
     local_grid,
     pids_of,
+    print_progress,
     report,
     spreads,
-    told,
 )
 from benchmarks.small_files import many
 from filegrid.client.grid import GridClient
@@ -65,14 +65,14 @@ def main() -> None:
     options = arguments.parse_args()
     found: dict[str, list[Figures]] = {"short-circuit": [], "over TLS": [], "floor": []}
 
-    def note(name: str, latencies: list[float], use: Use) -> None:
+    def note(name: str, latencies: list[float], use: ResourceUsage) -> None:
         figures = latencies_ms(latencies)
         figures["cpu_ms"] = 1000 * use.all_cpu_seconds / (WARM_READS + len(latencies))
         figures["peak_mib"] = use.most_mib
         found[name].append(figures)
 
     with large_file(options.mib, options.folder) as (local, grid, distant):
-        paper = Paper(
+        paper = TlsFiles(
             str(local.folder / "certificates" / "chunk-1.pem"),
             str(local.folder / "ca" / "ca.pem"),
         )
@@ -81,15 +81,15 @@ def main() -> None:
             for turn in range(options.runs):
                 offsets = [random.randint(0, last) for _ in range(WARM_READS + options.reads)]
                 for name, client in (("short-circuit", grid.client), ("over TLS", distant)):
-                    with Watch(pids_of(local)) as watch:
+                    with ResourceMeter(pids_of(local)) as watch:
                         latencies = grid.runner.run(
                             partial(_read, client, offsets, options.in_flight)
                         )
                     note(name, latencies[WARM_READS:], watch.use)
-                with Watch({"peer": peer_pid}) as watch:
+                with ResourceMeter({"peer": peer_pid}) as watch:
                     latencies = [_ask(peer) for _ in offsets]
                 note("floor", latencies[WARM_READS:], watch.use)
-                told(f"run {turn + 1} of {options.runs}")
+                print_progress(f"run {turn + 1} of {options.runs}")
     figures = {name: spreads(runs) for name, runs in found.items()}
     report({"mib": options.mib, "reads": options.reads, "random_64_kib": figures}, options.json)
 
@@ -134,7 +134,7 @@ async def _read(client: GridClient, offsets: list[int], in_flight: int) -> list[
 
 
 @contextmanager
-def floor(paper: Paper) -> Iterator[tuple[ssl.SSLSocket, int]]:
+def floor(paper: TlsFiles) -> Iterator[tuple[ssl.SSLSocket, int]]:
     """Yield a connection to a process that answers each byte with a block, and its process ID."""
     spawn = multiprocessing.get_context("spawn")
     ours, theirs = spawn.Pipe()
@@ -151,7 +151,7 @@ def floor(paper: Paper) -> Iterator[tuple[ssl.SSLSocket, int]]:
         process.join()
 
 
-def _serve(pipe: Connection, paper: Paper) -> None:
+def _serve(pipe: Connection, paper: TlsFiles) -> None:
     block = os.urandom(BLOCK_BYTES)
     with socket.create_server(("127.0.0.1", 0)) as listening:
         pipe.send(listening.getsockname()[1])

@@ -22,7 +22,15 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from benchmarks.measuring import MIB, Watch, is_whole, report, spreads, told, used_bytes
+from benchmarks.measuring import (
+    MIB,
+    ResourceMeter,
+    is_fully_replicated,
+    print_progress,
+    report,
+    spreads,
+    used_bytes,
+)
 
 MAX_FILE_BYTES = 5600
 IN_A_FOLDER = 100
@@ -71,7 +79,7 @@ def one_run(command: Path, source: Path, files: int) -> dict[str, float]:
         try:
             filegrid("up", "--home", home)
             pids = {one.stem: int(one.read_text()) for one in home.glob("run/*.pid")}
-            with disks_watched([*home.glob("nodes/head-*")]) as disks, Watch(pids) as watch:
+            with disks_watched([*home.glob("nodes/head-*")]) as disks, ResourceMeter(pids) as watch:
                 begun = time.perf_counter()
                 filegrid("put", "-r", source, "/files", *grid)
                 put_at = time.perf_counter()
@@ -80,7 +88,7 @@ def one_run(command: Path, source: Path, files: int) -> dict[str, float]:
                     # inline data.
                     status = json.loads(filegrid("status", "--json", *grid))
                     held = sum(one["chunks"] for one in status["chunk_servers"])
-                    if held >= REPLICAS * files and is_whole(status["chunks"]):
+                    if held >= REPLICAS * files and is_fully_replicated(status["chunks"]):
                         break
                     if time.perf_counter() > put_at + SETTLE_SECONDS:
                         raise TimeoutError(f"{files} files have only {held} replicas")
@@ -112,7 +120,7 @@ def main() -> None:
         for _ in range(options.runs):
             for command, found in runs.items():
                 found.append(one_run(command, source, options.files))
-                told(f"{command}: {found[-1]['put_seconds']:.1f} s")
+                print_progress(f"{command}: {found[-1]['put_seconds']:.1f} s")
     report({str(command): spreads(found) for command, found in runs.items()}, options.json)
 
 

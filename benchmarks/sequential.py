@@ -20,14 +20,14 @@ import filegrid
 from benchmarks import floor as plain
 from benchmarks.measuring import (
     MIB,
-    Use,
-    Watch,
+    ResourceMeter,
+    ResourceUsage,
     drop_caches,
     local_grid,
     pids_of,
+    print_progress,
     report,
     throughput,
-    told,
 )
 from filegrid.deploy.local_grid import LocalGrid
 from filegrid.monitoring.statistics import spread
@@ -50,7 +50,7 @@ def main() -> None:
     ):
         source = Path(scratch) / "source"
         make_source(source, options.mib * MIB)
-        paper = plain.Paper(
+        paper = plain.TlsFiles(
             str(local.folder / "certificates" / "chunk-1.pem"),
             str(local.folder / "ca" / "ca.pem"),
         )
@@ -78,7 +78,7 @@ class Sequential:
         self._source = source
         self._naive = naive
         self._size = source.stat().st_size
-        self._uses: dict[str, list[Use]] = {}
+        self._uses: dict[str, list[ResourceUsage]] = {}
         self._first_bytes: dict[str, list[float]] = {}
 
     def run(self) -> None:
@@ -118,10 +118,10 @@ class Sequential:
                 while file.read(MIB):
                     pass
         time.sleep(SETTLE_SECONDS)
-        with Watch(pids_of(self._local) | self._floor.pids) as watch:
+        with ResourceMeter(pids_of(self._local) | self._floor.pids) as watch:
             first = work()
         self._uses.setdefault(name, []).append(watch.use)
-        told(f"{name}: {self._size / MIB / watch.use.seconds:.0f} MiB/s")
+        print_progress(f"{name}: {self._size / MIB / watch.use.seconds:.0f} MiB/s")
         if isinstance(first, float):
             self._first_bytes.setdefault(name, []).append(first)
 

@@ -33,7 +33,14 @@ from unittest import mock
 from twisted.internet.defer import Deferred
 
 import filegrid
-from benchmarks.measuring import Use, Watch, latencies_ms, local_grid, pids_of, report
+from benchmarks.measuring import (
+    ResourceMeter,
+    ResourceUsage,
+    latencies_ms,
+    local_grid,
+    pids_of,
+    report,
+)
 from benchmarks.steps import Walk, steps
 from filegrid.client.grid import GridClient
 from filegrid.deploy.local_grid import LocalGrid
@@ -88,7 +95,7 @@ def in_turn(
 ) -> dict[str, dict[str, float]]:
     """Run each workload `count` times in interleaved slices, and return the results of each."""
     took: dict[str, list[float]] = {name: [] for name in works}
-    uses: dict[str, list[Use]] = {name: [] for name in works}
+    uses: dict[str, list[ResourceUsage]] = {name: [] for name in works}
     each = count // slices
     for start in range(0, each * slices, each):
         for name, work in works.items():
@@ -98,7 +105,7 @@ def in_turn(
             ) -> Coroutine[Deferred[Any], Any, object]:
                 return work(start + number)
 
-            with Watch(pids) as watch:
+            with ResourceMeter(pids) as watch:
                 took[name] += grid.runner.run(partial(many, later, each, in_flight))
             uses[name].append(watch.use)
     return {

@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
 
-from benchmarks.measuring import MIB, latencies_ms, pids_of, report, spreads, told
+from benchmarks.measuring import MIB, latencies_ms, pids_of, print_progress, report, spreads
 from benchmarks.random_reads import PATH, large_file
 from filegrid.client.grid import GridClient
 from filegrid.model import BLOCK_BYTES
@@ -58,7 +58,7 @@ def main() -> None:
                 figures["calls"] = float(len(latencies))
                 figures["over_100_ms"] = float(sum(one > 0.1 for one in latencies))
                 found[name].append(figures)
-            told(f"stall {turn + 1} of {options.stalls}")
+            print_progress(f"stall {turn + 1} of {options.stalls}")
             time.sleep(SETTLE_SECONDS)
     figures = {name: spreads(runs) for name, runs in found.items()}
     report({"mib": options.mib, "seconds": options.seconds, "stalls": figures}, options.json)

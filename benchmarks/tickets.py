@@ -22,7 +22,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 import filegrid
-from benchmarks.measuring import Watch, local_grid, pids_of, report, spreads, told
+from benchmarks.measuring import ResourceMeter, local_grid, pids_of, print_progress, report, spreads
 from benchmarks.random_reads import without_short_circuit
 from filegrid.auth.tickets import SECRET_BYTES, TicketKeyring
 from filegrid.client.grid import GridClient
@@ -71,7 +71,7 @@ def main() -> None:
                 )
                 if name == "with a grant":
                     operator.revoke_grant("*", "/")
-            told(f"run {turn + 1} of {options.runs}")
+            print_progress(f"run {turn + 1} of {options.runs}")
     figures = {name: spreads(runs) for name, runs in found.items()}
     report({"reads": options.reads, **figures, "ticket": _alone_us()}, options.json)
 
@@ -98,7 +98,7 @@ def _cpu_ms(
     options: argparse.Namespace,
 ) -> float:
     grid.runner.run(lambda: read(options.reads // 10))  # warm up connections and digests
-    with Watch(pids_of(local)) as watch:
+    with ResourceMeter(pids_of(local)) as watch:
         grid.runner.run(lambda: read(options.reads))
     return 1000 * watch.use.all_cpu_seconds / options.reads
 

@@ -33,8 +33,8 @@ from twisted.internet.protocol import ClientFactory, Factory, Protocol, connecti
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from benchmarks.floor import Paper
-from benchmarks.measuring import GIB, MIB, report, told
+from benchmarks.floor import TlsFiles
+from benchmarks.measuring import GIB, MIB, print_progress, report
 from filegrid.model import Address, Role
 from filegrid.monitoring.statistics import spread
 from filegrid.net.pki.authority import Authority
@@ -59,11 +59,11 @@ def main() -> None:
     options = arguments.parse_args()
     found: dict[str, list[tuple[float, float]]] = {kind: [] for kind in KINDS}
     with tempfile.TemporaryDirectory() as scratch:
-        paper = _paper(Path(scratch))
+        paper = _make_tls_files(Path(scratch))
         for turn in range(options.runs):
             for kind in KINDS:
                 found[kind].append(_transfer(kind, paper, options.mib * MIB))
-            told(f"run {turn + 1} of {options.runs}")
+            print_progress(f"run {turn + 1} of {options.runs}")
     gibs = options.mib * MIB / GIB
     figures: dict[str, Any] = {
         kind: {
@@ -78,14 +78,14 @@ def main() -> None:
     report({"mib": options.mib, "transport": figures}, options.json)
 
 
-def _paper(folder: Path) -> Paper:
+def _make_tls_files(folder: Path) -> TlsFiles:
     Authority.create(folder / "ca", "0123abcd")
     certificate = folder / "chunk-1.pem"
     Authority.load(folder / "ca").issue(Role.CHUNK, "chunk-1").write(certificate)
-    return Paper(str(certificate), str(folder / "ca" / "ca.pem"))
+    return TlsFiles(str(certificate), str(folder / "ca" / "ca.pem"))
 
 
-def _transfer(kind: str, paper: Paper, size: int) -> tuple[float, float]:
+def _transfer(kind: str, paper: TlsFiles, size: int) -> tuple[float, float]:
     """Run one transfer, and return the CPU seconds of all processes and the elapsed seconds."""
     spawn = multiprocessing.get_context("spawn")
     ends = []
@@ -112,7 +112,7 @@ def _received(pipe: Connection) -> Any:
 # Code that runs in the three processes.
 
 
-def _run(what: str, kind: str, paper: Paper, size: int, port: int, pipe: Connection) -> None:
+def _run(what: str, kind: str, paper: TlsFiles, size: int, port: int, pipe: Connection) -> None:
     meter = _Meter(size, pipe)
     if kind == "blocking":
         _run_blocking(what, paper, port, meter)
@@ -145,18 +145,18 @@ class _Meter:
         self.pipe.send((time.process_time() - cpu, time.perf_counter() - clock))
 
 
-def _run_reactor(what: str, kind: str, paper: Paper, port: int, meter: _Meter) -> None:
+def _run_reactor(what: str, kind: str, paper: TlsFiles, port: int, meter: _Meter) -> None:
     from twisted.internet import reactor
 
     loop: Any = reactor
     credentials = Credentials(paper.certificate, paper.authority)
     net = (_Ours if kind == "filegrid" else _Stock)(loop, credentials)
     if what == "give":
-        net.connect(port, _Giver(meter, loop.stop, net.wrap))
+        net.connect(port, _Sender(meter, loop.stop, net.wrap))
     elif what == "take":
-        net.listen(_Taker(meter, loop.stop), meter.pipe.send)
+        net.listen(_Receiver(meter, loop.stop), meter.pipe.send)
     else:
-        back, ahead = _Back(meter, loop.stop), _Ahead()
+        back, ahead = _RelayInput(meter, loop.stop), _RelayOutput()
         back.ahead, ahead.back = ahead, back
         net.connect(port, ahead)
         net.listen(back, meter.pipe.send)
@@ -208,7 +208,7 @@ def _factory(factory: Any, protocol: Protocol) -> Any:
     return factory
 
 
-class _Taker(Protocol):
+class _Receiver(Protocol):
     def __init__(self, meter: _Meter, stop: Callable[[], None]) -> None:
         self._meter = meter
         self._stop = stop
@@ -226,10 +226,10 @@ class _Taker(Protocol):
         self._stop()
 
 
-class _Back(Protocol):
+class _RelayInput(Protocol):
     """The receiving side of the relay."""
 
-    ahead: _Ahead
+    ahead: _RelayOutput
 
     def __init__(self, meter: _Meter, stop: Callable[[], None]) -> None:
         self._meter = meter
@@ -252,17 +252,17 @@ class _Back(Protocol):
         self._stop()
 
 
-class _Ahead(Protocol):
+class _RelayOutput(Protocol):
     """The sending side of the relay."""
 
-    back: _Back
+    back: _RelayInput
 
     def dataReceived(self, data: Bytes) -> None:
         self.back.passed()
 
 
 @implementer(IPushProducer)
-class _Giver(Protocol):
+class _Sender(Protocol):
     def __init__(
         self,
         meter: _Meter,
@@ -300,7 +300,7 @@ class _Giver(Protocol):
         self._stop()
 
 
-def _run_blocking(what: str, paper: Paper, port: int, meter: _Meter) -> None:
+def _run_blocking(what: str, paper: TlsFiles, port: int, meter: _Meter) -> None:
     with ExitStack() as open_ends:
         ahead = back = None
         if what != "take":

@@ -22,23 +22,23 @@ from filegrid.head.service import Head
 from filegrid.simulation.checkers import CHECKERS, DRILLS
 from filegrid.simulation.checkers.checker import Checker
 from filegrid.simulation.clients.actor import Actor
-from filegrid.simulation.clients.attribute_client import Owner
-from filegrid.simulation.clients.policy_client import Steward
-from filegrid.simulation.clients.restricted_client import Guest
-from filegrid.simulation.clients.shared_files import Shared
-from filegrid.simulation.clients.shared_folders import Trees
-from filegrid.simulation.clients.workload import User
-from filegrid.simulation.faults.injector import Misfortune
+from filegrid.simulation.clients.attribute_client import AttributeClient
+from filegrid.simulation.clients.policy_client import PolicyClient
+from filegrid.simulation.clients.restricted_client import RestrictedClient
+from filegrid.simulation.clients.shared_files import SharedFiles
+from filegrid.simulation.clients.shared_folders import SharedTrees
+from filegrid.simulation.clients.workload import WorkloadClient
+from filegrid.simulation.faults.injector import FaultInjector
 from filegrid.simulation.faults.operators import Operators
-from filegrid.simulation.faults.scenario import Scenario, draw_strikes
-from filegrid.simulation.grid import Stuck
+from filegrid.simulation.faults.scenario import Scenario, schedule_faults
+from filegrid.simulation.grid import SimulationTimeout
 from filegrid.simulation.participants import Participants
-from filegrid.simulation.violation import Broken
-from filegrid.simulation.world import HEALING, World
+from filegrid.simulation.violation import InvariantViolation
+from filegrid.simulation.world import RECOVERY_INVARIANT, World
 
 PROBE_SECONDS = 5.0
 
-TOLD_LINES = 60
+TRACE_TAIL_LINES = 60
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,16 +92,16 @@ class Campaign:
         self.grid = self.world.grid
         self.actors: list[Actor] = []
         self.operators = Operators(self.world)
-        self.misfortune = Misfortune(self.world, self.operators)
+        self.injector = FaultInjector(self.world, self.operators)
         self.participants = Participants(
             operators=self.operators,
-            control=self.misfortune.control,
-            damage=self.misfortune.damage,
+            control=self.injector.control,
+            damage=self.injector.damage,
             actors=self.actors,
-            shared=Shared(),
-            trees=Trees(),
+            shared=SharedFiles(),
+            trees=SharedTrees(),
         )
-        self._strikes = draw_strikes(scenario, seed)
+        self._strikes = schedule_faults(scenario, seed)
         self._working: list[Deferred[None]] = []
         self._next_probe = 0.0
         self._checkers: list[Checker] = []
@@ -113,21 +113,21 @@ class Campaign:
             self.begin()
             self.pass_time(self.scenario.seconds)
             self.finish()
-        except Broken as broken:
+        except InvariantViolation as broken:
             promise, detail = broken.promise, broken.detail
-        except Stuck as stuck:
-            promise, detail = HEALING, str(stuck)
+        except SimulationTimeout as stuck:
+            promise, detail = RECOVERY_INVARIANT, str(stuck)
         finally:
             self.close()
         return Result(
             seed=self.seed,
             promise=promise,
             detail=detail,
-            told=self.world.trace.tail(TOLD_LINES) if promise else [],
+            told=self.world.trace.tail(TRACE_TAIL_LINES) if promise else [],
             operations=sum(one.operations for one in self.actors),
             unknown=sum(one.unknown for one in self.actors),
             refused=sum(one.refused for one in self.actors),
-            strikes=dict(self.misfortune.applied),
+            strikes=dict(self.injector.applied),
             longest_pause_seconds=max([0.0, *(one.longest_pause_seconds for one in self.actors)]),
             simulated_seconds=self.world.seconds,
             digest=self.world.trace.digest(),
@@ -137,7 +137,7 @@ class Campaign:
         """Start the grid and the clients, and schedule the faults."""
         self.grid.start()
         for machine in self.grid.chunk_servers:
-            self.world.furnish(machine)
+            self.world.reset_capacity(machine)
         self.grid.advance(1)  # until every head knows that all heads are voters
         self._add_actors()
         drill = self.scenario.drill or self.world.rng("drill").choice([*DRILLS])
@@ -148,19 +148,19 @@ class Campaign:
         for one in self._working:
             one.addErrback(self.world.failed)
         for strike in self._strikes:
-            self.grid.clock.callLater(strike.at, self.misfortune.strike, strike)
+            self.grid.clock.callLater(strike.at, self.injector.strike, strike)
 
     def _add_actors(self) -> None:
         world, scenario, actors = self.world, self.scenario, self.actors
         operator = self.operators.client
         shared, trees = self.participants.shared, self.participants.trees
         for number in range(scenario.clients):
-            actors.append(User(world, f"client-{number + 1}", shared, trees))
-        actors.append(Steward(world, "steward", operator, self.misfortune.damage))
+            actors.append(WorkloadClient(world, f"client-{number + 1}", shared, trees))
+        actors.append(PolicyClient(world, "steward", operator, self.injector.damage))
         if scenario.has_owner:
-            actors.append(Owner(world, "owner"))
+            actors.append(AttributeClient(world, "owner"))
         if scenario.has_guest:
-            guest = Guest(world, "guest", operator, [*actors])
+            guest = RestrictedClient(world, "guest", operator, [*actors])
             self.grid.run(guest.prepare())
             actors.append(guest)
         world.client_names = [one.name for one in actors]
@@ -168,23 +168,23 @@ class Campaign:
     def finish(self) -> None:
         """Clear all faults, wait for the grid to recover, and run the final checks."""
         # Clearing the faults restarts 0.1.0 heads, which would forget whose disk was rolled back.
-        self.pass_time(self.world.calm_seconds, self.misfortune.control.may_strike)
+        self.pass_time(self.world.calm_seconds, self.injector.control.may_inject)
         self.world.calm = True
-        self.misfortune.heal()
+        self.injector.heal()
         for actor in self.actors:
             actor.stopping = True
-        self.ask(self._calm_down(self._working))
+        self.ask(self._await_recovery(self._working))
         for checker in self._checkers:
             self.ask(checker.finish())
         self.ask(self.operators.client.close())
 
-    async def _calm_down(self, working: Sequence[Deferred[None]]) -> None:
+    async def _await_recovery(self, working: Sequence[Deferred[None]]) -> None:
         waiting = "the clients are still waiting"
-        await self.world.becomes(waiting, lambda: all(one.called for one in working))
-        await self.world.becomes("there is no leader", lambda: self.grid.leader() is not None)
+        await self.world.wait_until(waiting, lambda: all(one.called for one in working))
+        await self.world.wait_until("there is no leader", lambda: self.grid.leader() is not None)
         await self.operators.settle()
-        await self.world.becomes("not all heads are voters", self.world.all_heads_vote)
-        await self.world.becomes("a disk is lost", self._all_disks_are_here)
+        await self.world.wait_until("not all heads are voters", self.world.all_heads_vote)
+        await self.world.wait_until("a disk is lost", self._all_disks_are_here)
 
     def close(self) -> None:
         """Close the checkers and stop the grid, however the run ended."""
@@ -224,10 +224,14 @@ class Campaign:
         Deferred.fromCoroutine(work).addBoth(outcome.append)
         self.pass_time(2 * self.world.calm_seconds, lambda: bool(outcome))
         if not outcome:
-            raise Broken(HEALING, f"no answer in {2 * self.world.calm_seconds:g} s")
+            raise InvariantViolation(
+                RECOVERY_INVARIANT, f"no answer in {2 * self.world.calm_seconds:g} s"
+            )
         if isinstance(outcome[0], Failure):
             if outcome[0].check(GridError):
-                raise Broken(HEALING, f"after the fault phase: {outcome[0].value}")
+                raise InvariantViolation(
+                    RECOVERY_INVARIANT, f"after the fault phase: {outcome[0].value}"
+                )
             outcome[0].raiseException()
         return outcome[0]
 

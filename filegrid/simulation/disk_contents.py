@@ -50,7 +50,7 @@ def _load(machine: Machine, path: str) -> list[ChunkId]:
     return [chunk.id for chunk in store.load()]
 
 
-def where_stored(grid: SimulatedGrid) -> dict[ChunkId, set[str]]:
+def replica_holders(grid: SimulatedGrid) -> dict[ChunkId, set[str]]:
     """Return the names of the servers that hold each chunk on disk."""
     found: dict[ChunkId, set[str]] = {}
     for machine in grid.chunk_servers:
@@ -59,12 +59,12 @@ def where_stored(grid: SimulatedGrid) -> dict[ChunkId, set[str]]:
     return found
 
 
-def named_chunks(grid: SimulatedGrid) -> list[ChunkRecord] | None:
+def referenced_chunks(grid: SimulatedGrid) -> list[ChunkRecord] | None:
     """Return the chunks that committed files reference, or None if there is no leader."""
-    return asked_of_leader(grid, lambda state: state.chunks_after(b"", MAX_CHUNKS))
+    return query_leader(grid, lambda state: state.chunks_after(b"", MAX_CHUNKS))
 
 
-def asked_of_leader(grid: SimulatedGrid, look: Callable[[Namespace], T]) -> T | None:
+def query_leader(grid: SimulatedGrid, look: Callable[[Namespace], T]) -> T | None:
     """Apply `look` to the leader's namespace and return the result, or None without a leader."""
     machine, leader = grid.leader(), grid.leading()
     if machine is None or leader is None:

@@ -53,7 +53,7 @@ FIRST_SECOND = 1_700_000_000
 START_SECONDS = 30.0
 """The time within which a new grid must accept writes."""
 
-_LAST_WORDS_SECONDS = 0.01
+_FINAL_DELIVERY_SECONDS = 0.01
 
 _LATE_TIMERS_SECONDS = 0.002
 """How long a resumed process's timers are delayed, so that its pending data arrives first."""
@@ -67,7 +67,7 @@ SIMULATED_SIZES = LogSizes(ahead_bytes=16 * 1024)
 """The default log sizes with less preallocation, which consumes memory in a simulation."""
 
 
-class Stuck(AssertionError):
+class SimulationTimeout(AssertionError):
     """An operation did not finish within its limit of simulated time."""
 
 
@@ -179,7 +179,7 @@ class Machine:
         clock = self._clock
         stopped = Deferred.fromCoroutine(node.stop())
         # Its last messages are in flight, and arrive even though the process has exited.
-        stopped.addCallback(lambda _: deferLater(self._grid.clock, _LAST_WORDS_SECONDS))
+        stopped.addCallback(lambda _: deferLater(self._grid.clock, _FINAL_DELIVERY_SECONDS))
         return stopped.addCallback(lambda _: self._end() if self._clock is clock else None)
 
     def kill(self) -> None:
@@ -429,7 +429,7 @@ class SimulatedGrid:
         end = self.clock.seconds() + START_SECONDS
         while not self._takes_writes():
             if self.clock.seconds() > end:
-                raise Stuck(
+                raise SimulationTimeout(
                     f"the grid does not accept writes after {START_SECONDS} simulated seconds"
                 )
             self.advance(0.1)
@@ -476,7 +476,9 @@ class SimulatedGrid:
         end = self.clock.seconds() + seconds
         while not outcome:
             if (at := self.clock.next_at) > end:
-                raise Stuck(f"the operation did not finish within {seconds} simulated seconds")
+                raise SimulationTimeout(
+                    f"the operation did not finish within {seconds} simulated seconds"
+                )
             self.clock.advance_to(at)
         result = outcome[0]
         if isinstance(result, Failure):

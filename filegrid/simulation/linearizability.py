@@ -14,7 +14,7 @@ from enum import Enum
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from filegrid.errors import GridError
-from filegrid.simulation.clients.tree_model import Names, Tree
+from filegrid.simulation.clients.tree_model import PathComponents, TreeModel
 
 UNKNOWN = math.inf
 """The end time of an operation whose outcome is unknown."""
@@ -74,12 +74,12 @@ class Operation:
         return [self.value] if self.kind is Kind.WRITE or self.value == state else []
 
     def __str__(self) -> str:
-        return _told(self.client, f"{self.kind.value} {self.value}", self.began, self.ended)
+        return _describe(self.client, f"{self.kind.value} {self.value}", self.began, self.ended)
 
 
-TreeState: TypeAlias = frozenset[tuple[Names, str | None]]
+TreeState: TypeAlias = frozenset[tuple[PathComponents, str | None]]
 
-EMPTY_TREE: TreeState = frozenset(Tree[str]().nodes.items())
+EMPTY_TREE: TreeState = frozenset(TreeModel[str]().nodes.items())
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -99,7 +99,7 @@ class Call:
     outcome: object
 
     def after(self, state: TreeState) -> Sequence[TreeState]:
-        tree = Tree(state)
+        tree = TreeModel(state)
         try:
             outcome = getattr(tree, self.verb)(*self.arguments)
         except GridError as error:
@@ -110,24 +110,26 @@ class Call:
 
     def __str__(self) -> str:
         outcome = getattr(self.outcome, "__name__", self.outcome)
-        return _told(self.client, f"{self.verb}{self.arguments}: {outcome}", self.began, self.ended)
+        return _describe(
+            self.client, f"{self.verb}{self.arguments}: {outcome}", self.began, self.ended
+        )
 
 
-def _told(client: str, what: str, began: float, ended: float) -> str:
+def _describe(client: str, what: str, began: float, ended: float) -> str:
     end = "unknown" if ended == UNKNOWN else f"{ended:.4f}"
     return f"{client} {what} [{began:.4f}, {end}]"
 
 
-class TooLong(Exception):
+class SearchLimitExceeded(Exception):
     """The linearizability search exceeded its state limit without a result."""
 
 
 def is_linearizable(
-    operations: Sequence[Step[S]], initial: S, most_states: int = MAX_STATES
+    operations: Sequence[Step[S]], initial: S, max_states: int = MAX_STATES
 ) -> bool:
     """Return whether the operations are linearizable, starting from the state `initial`.
 
-    :raises SearchLimitExceeded: if the search visits more than `most_states` states.
+    :raises SearchLimitExceeded: if the search visits more than `max_states` states.
     """
     ordered = sorted(operations, key=lambda one: one.began)
     certain = sum(1 << place for place, one in enumerate(ordered) if one.ended != UNKNOWN)
@@ -138,8 +140,10 @@ def is_linearizable(
         if reached in seen:
             continue
         seen.add(reached)
-        if len(seen) > most_states:
-            raise TooLong(f"{len(ordered)} operations need more than {most_states} states")
+        if len(seen) > max_states:
+            raise SearchLimitExceeded(
+                f"{len(ordered)} operations need more than {max_states} states"
+            )
         done, state = reached
         if done & certain == certain:
             return True

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from filegrid.simulation.clients.actor import Actor, Written
-from filegrid.simulation.clients.shared_files import Shared
-from filegrid.simulation.clients.shared_folders import Trees
+from filegrid.simulation.clients.actor import AcknowledgedWrite, Actor
+from filegrid.simulation.clients.shared_files import SharedFiles
+from filegrid.simulation.clients.shared_folders import SharedTrees
 from filegrid.simulation.faults.control import FaultControl
-from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.faults.disk_faults import DiskFaultInjector
 from filegrid.simulation.faults.operators import Operators
 
 
@@ -27,12 +27,12 @@ class Participants:
 
     operators: Operators
     control: FaultControl
-    damage: Damage
+    damage: DiskFaultInjector
     actors: Sequence[Actor]
-    shared: Shared
-    trees: Trees
+    shared: SharedFiles
+    trees: SharedTrees
 
     @property
-    def written(self) -> list[Written]:
+    def written(self) -> list[AcknowledgedWrite]:
         """The acknowledged writes of all clients."""
         return [one for actor in self.actors for one in actor.written]

@@ -12,7 +12,7 @@ MAX_TRIES = 60
 
 
 def shrink(
-    strikes: Sequence[int], fails: Callable[[Sequence[int]], bool], most_tries: int = MAX_TRIES
+    strikes: Sequence[int], fails: Callable[[Sequence[int]], bool], max_tries: int = MAX_TRIES
 ) -> list[int]:
     """Return a small subset of the faults with which the run still fails.
 
@@ -23,7 +23,7 @@ def shrink(
     while len(left) > 1:
         size = -(-len(left) // parts)
         for start in range(0, len(left), size):
-            if tries >= most_tries:
+            if tries >= max_tries:
                 return left
             fewer = left[:start] + left[start + size :]
             tries += 1
@@ -34,4 +34,4 @@ def shrink(
             if size == 1:
                 return left
             parts = min(len(left), 2 * parts)
-    return [] if left and tries < most_tries and fails([]) else left
+    return [] if left and tries < max_tries and fails([]) else left

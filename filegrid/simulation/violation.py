@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-KEPT_PROMISE = "acknowledged changes are never lost"
-BYTES_PROMISE = "every byte read is of one version that was written"
-ERRORS_PROMISE = "a correct request fails only where the grid cannot serve it"
-SERVED_PROMISE = "while a majority of the heads is well, clients see a pause and no error"
-POLICY_PROMISE = "quotas, policies and the trash hold for what is in a folder"
+DURABILITY_INVARIANT = "acknowledged changes are never lost"
+INTEGRITY_INVARIANT = "every byte read is of one version that was written"
+ERRORS_INVARIANT = "a correct request fails only where the grid cannot serve it"
+AVAILABILITY_INVARIANT = "while a majority of the heads is well, clients see a pause and no error"
+POLICY_INVARIANT = "quotas, policies and the trash hold for what is in a folder"
 
-RIGHTS_PROMISE = "everybody does what he has the right to, and nobody anything else"
+PERMISSIONS_INVARIANT = "everybody does what he has the right to, and nobody anything else"
 
 
-class Broken(AssertionError):
+class InvariantViolation(AssertionError):
     """A simulation run violated an invariant.
 
     :ivar promise: the invariant that was violated.

@@ -22,7 +22,7 @@ from filegrid.model import Role
 from filegrid.simulation.faults.scenario import Scenario
 from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid
 from filegrid.simulation.trace import Trace
-from filegrid.simulation.violation import Broken
+from filegrid.simulation.violation import InvariantViolation
 
 CALM_SECONDS = 180.0
 """The time after the fault phase within which the grid must recover completely."""
@@ -53,7 +53,7 @@ SEGMENT_SIZES_BYTES = (SEGMENT_BYTES, 300_000, 60_000)
 compaction, and force returning heads to fetch a snapshot.
 """
 
-HEALING = "the grid heals once its troubles are over"
+RECOVERY_INVARIANT = "the grid heals once its troubles are over"
 
 
 class World:
@@ -114,9 +114,9 @@ class World:
         network = self.grid.network
         for here in network.host_names:
             for there in network.host_names:
-                network.weather(here, there).latency_seconds = self._latency_seconds
+                network.conditions(here, there).latency_seconds = self._latency_seconds
 
-    def furnish(self, machine: Machine) -> None:
+    def reset_capacity(self, machine: Machine) -> None:
         """Set a machine's disk to its normal capacity."""
         machine.disk.capacity_bytes = (
             self._capacity_bytes if machine.identity.role is Role.CHUNK else LARGE_BYTES
@@ -138,12 +138,16 @@ class World:
         """Sleep for `seconds` on the grid's clock."""
         return deferLater(self.grid.clock, seconds)
 
-    async def becomes(self, trouble: str, condition: Callable[[], bool | Awaitable[bool]]) -> None:
+    async def wait_until(
+        self, trouble: str, condition: Callable[[], bool | Awaitable[bool]]
+    ) -> None:
         """Wait until `condition` is true, and raise a violation if the recovery time runs out."""
         end = self.seconds + self.calm_seconds
         while not (found := condition()) or not (found is True or await found):
             if self.seconds > end:
-                raise Broken(HEALING, f"{self.calm_seconds:g} s after the fault phase, {trouble}")
+                raise InvariantViolation(
+                    RECOVERY_INVARIANT, f"{self.calm_seconds:g} s after the fault phase, {trouble}"
+                )
             await self.sleep(0.25)
 
     def running_heads(self) -> list[Head]:

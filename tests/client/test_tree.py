@@ -264,7 +264,7 @@ class Trees(TreeCase):
             (self.local / f"d{number}" / "f").write_bytes(content(100, number))
         for machine in self.grid.machines:
             for way in (("client-1", machine.name), (machine.name, "client-1")):
-                self.grid.network.weather(*way).latency_seconds = 0.01
+                self.grid.network.conditions(*way).latency_seconds = 0.01
         begun = self.grid.clock.seconds()
         self.upload("/copy")
         self.assertLess(self.grid.clock.seconds() - begun, 40 * 0.02)

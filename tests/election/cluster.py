@@ -182,7 +182,7 @@ class Node:
 
     def sync(self, work: Callable[[], object]) -> None:
         """Queue `work` on the slow, serial disk. A crash loses any work that has not finished."""
-        usual = self.cluster.weather.sync_seconds
+        usual = self.cluster.conditions.sync_seconds
         seconds = self.cluster.random.uniform(0, usual)
         self.synced_at = max(self.synced_at, self.cluster.now + seconds)
         self.disk.append(work)
@@ -338,7 +338,7 @@ class Cluster:
         self.now = 0.0
         bound = self.random.choice((1.1, 1.4))
         self.timing = Timing(lease_seconds=LEASE_SECONDS, clock_rate_bound=bound)
-        self.weather = stormy(self.random)
+        self.conditions = stormy(self.random)
         self.cut: set[tuple[str, str]] = set()
         self.slow: dict[tuple[str, str], float] = {}
         self.entries = 0
@@ -388,13 +388,13 @@ class Cluster:
             if target.up and target.member == to:
                 target.later(0, lambda: target.receive(sender, message))
 
-        for _ in range(2 if self.random.random() < self.weather.repeat else 1):
-            if way in self.cut or self.random.random() < self.weather.loss:
+        for _ in range(2 if self.random.random() < self.conditions.repeat else 1):
+            if way in self.cut or self.random.random() < self.conditions.loss:
                 continue
-            seconds = self.random.uniform(0.0005, self.weather.usual_seconds)
+            seconds = self.random.uniform(0.0005, self.conditions.usual_seconds)
             seconds += self.slow.get(way, 0.0)
-            if self.random.random() < self.weather.late:
-                seconds += self.random.uniform(0, self.weather.late_seconds)
+            if self.random.random() < self.conditions.late:
+                seconds += self.random.uniform(0, self.conditions.late_seconds)
             self.at(self.now + seconds, deliver)
 
     def _beat(self) -> None:
@@ -404,7 +404,7 @@ class Cluster:
         for node in self.up:
             if node.bully.state is State.LEADING and self.now >= node.paused_until:
                 node.change_membership()
-                if self.random.random() < self.weather.busy:
+                if self.random.random() < self.conditions.busy:
                     node.append(None)
                 else:
                     node.ship()

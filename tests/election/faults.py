@@ -158,7 +158,7 @@ class Storm:
 
 
 def heal(cluster: Cluster) -> None:
-    cluster.weather = replace(CALM)
+    cluster.conditions = replace(CALM)
     cluster.cut.clear()
     cluster.slow.clear()
     for node in cluster.nodes:
@@ -179,7 +179,7 @@ def endure(seed: int, size: int, make: type[Bully] = Bully) -> Cluster:
     if not cluster.run(ELECTED_WITHIN_SECONDS, lambda: cluster.serving() is not None):
         raise Broken("nobody was elected after the storm")
     cluster.run(4 * LEASE_SECONDS)
-    cluster.weather.busy = 0.0
+    cluster.conditions.busy = 0.0
     cluster.run(2 * LEASE_SECONDS)
     _lose_leader(cluster)
     return cluster

@@ -95,7 +95,7 @@ class CalmTests(SynchronousTestCase):
     def cluster(self, size: int = 3) -> tuple[Cluster, Node]:
         """One with a leader, and its leader."""
         cluster = Cluster(5, size)
-        cluster.weather = replace(CALM, busy=0.0)
+        cluster.conditions = replace(CALM, busy=0.0)
         cluster.run(8 * LEASE_SECONDS)
         leader = cluster.serving()
         assert leader is not None

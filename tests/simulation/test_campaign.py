@@ -17,9 +17,9 @@ from filegrid.simulation.campaign import Campaign
 from filegrid.simulation.faults.scenario import (
     FAULTS,
     Scenario,
-    Strike,
-    draw_strikes,
-    strike_numbers,
+    ScheduledFault,
+    fault_numbers,
+    schedule_faults,
 )
 
 SHORT = Scenario(seconds=8.0, seconds_per_strike=2.0)
@@ -74,7 +74,7 @@ class Cleanup(SynchronousTestCase):
         campaign = Campaign(scenario, 1)
         disks = [weakref.ref(machine.disk) for machine in campaign.grid.machines]
         self.assertTrue(campaign.run().ok)
-        self.assertGreater(campaign.misfortune.applied.total(), 0)
+        self.assertGreater(campaign.injector.applied.total(), 0)
         del campaign
         gc.collect()
         self.assertEqual([disk for disk in disks if disk() is not None], [])
@@ -84,11 +84,11 @@ class FaultSchedules(SynchronousTestCase):
     def test_subset_of_faults(self) -> None:
         """Omitting some faults does not change the remaining ones."""
         scenario = Scenario(seconds=600)
-        every = draw_strikes(scenario, 3)
+        every = schedule_faults(scenario, 3)
         self.assertGreater(len(every), 20)
         self.assertEqual({one.kind for one in every} - set(FAULTS), set())
-        some = frozenset(strike_numbers(scenario, 3)[::3])
-        few = draw_strikes(Scenario(seconds=600, strikes=some), 3)
+        some = frozenset(fault_numbers(scenario, 3)[::3])
+        few = schedule_faults(Scenario(seconds=600, strikes=some), 3)
         self.assertEqual(few, [one for one in every if one.number in some])
 
     def test_every_kind_of_fault(self) -> None:
@@ -99,13 +99,15 @@ class FaultSchedules(SynchronousTestCase):
         campaign.pass_time(10)
         for number, kind in enumerate(FAULTS):
             for turn in range(8):
-                if not campaign.misfortune.applied[kind]:
+                if not campaign.injector.applied[kind]:
                     whom = (number + turn) % 5 / 5
-                    campaign.misfortune.strike(
-                        Strike(number=number, at=0, kind=kind, whom=whom, seconds=0.5, amount=0.4)
+                    campaign.injector.strike(
+                        ScheduledFault(
+                            number=number, at=0, kind=kind, whom=whom, seconds=0.5, amount=0.4
+                        )
                     )
                     campaign.pass_time(1 + turn * turn)
-        self.assertEqual(set(FAULTS) - set(campaign.misfortune.applied), set())
+        self.assertEqual(set(FAULTS) - set(campaign.injector.applied), set())
         campaign.finish()
 
 
@@ -127,12 +129,12 @@ class OldDisks(SynchronousTestCase):
             actor.stopping = True  # a rollback needs a fully committed log
         campaign.pass_time(3)
         for whom in heads:
-            campaign.misfortune.strike(
-                Strike(number=1, at=0, kind="old-head", whom=whom, seconds=3, amount=0)
+            campaign.injector.strike(
+                ScheduledFault(number=1, at=0, kind="old-head", whom=whom, seconds=3, amount=0)
             )
-        self.assertEqual(campaign.misfortune.applied["old-head"], len(heads))
+        self.assertEqual(campaign.injector.applied["old-head"], len(heads))
         campaign.ask(campaign.operators.client.write_bytes("/f", b"more"))
-        went_back = campaign.misfortune.damage.outdated
+        went_back = campaign.injector.damage.outdated
         campaign.pass_time(4, lambda: bool(went_back))
         self.assertEqual(len(went_back), 1)
         return campaign

@@ -16,7 +16,7 @@ from filegrid.simulation.linearizability import (
     Call,
     Kind,
     Operation,
-    TooLong,
+    SearchLimitExceeded,
     is_linearizable,
 )
 
@@ -91,8 +91,8 @@ class Histories(SynchronousTestCase):
     def test_too_long(self) -> None:
         """A search that exceeds its limit on states raises TooLong."""
         many = [wrote(number, 0) for number in range(30)]
-        with self.assertRaises(TooLong):
-            explained([*many, read("never", 1, 2)], most_states=1000)
+        with self.assertRaises(SearchLimitExceeded):
+            explained([*many, read("never", 1, 2)], max_states=1000)
 
     @settings(max_examples=100, deadline=None, database=None)
     @given(st.integers(0, 1 << 32))

@@ -16,7 +16,7 @@ class Shrinking(SynchronousTestCase):
     @given(st.sets(st.integers(1, 60), max_size=4))
     def test_finds_minimal_set(self, guilty: set[int]) -> None:
         """Shrinking keeps exactly the faults that cause the failure."""
-        found = shrink(range(1, 61), lambda some: guilty <= set(some), most_tries=10_000)
+        found = shrink(range(1, 61), lambda some: guilty <= set(some), max_tries=10_000)
         self.assertEqual(set(found), guilty)
 
     def test_bounded(self) -> None:
@@ -27,6 +27,6 @@ class Shrinking(SynchronousTestCase):
             tried.append(some)
             return {7, 31} <= set(some)
 
-        found = shrink(range(100), fails, most_tries=5)
+        found = shrink(range(100), fails, max_tries=5)
         self.assertEqual(len(tried), 5)
         self.assertLessEqual({7, 31}, set(found))

@@ -221,10 +221,10 @@ def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int
 
     :returns: the numbers of the faults, or None if the run needs all that its seed draws.
     """
-    from filegrid.simulation.faults.scenario import strike_numbers
+    from filegrid.simulation.faults.scenario import fault_numbers
     from filegrid.simulation.shrinking import shrink
 
-    best = strike_numbers(scenario, broken.seed)
+    best = fault_numbers(scenario, broken.seed)
     is_subset = scenario.strikes is not None or not best
     deadline = time.monotonic() + limit_seconds
 

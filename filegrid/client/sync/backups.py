@@ -18,7 +18,7 @@ from filegrid.client.local.partial_file import partial_name
 from filegrid.client.local.streams import local_errors
 from filegrid.client.read.download import new_token
 from filegrid.client.sync.grid_entry import GridEntry
-from filegrid.client.sync.local_folder import LocalEntry, make_folder, make_twin
+from filegrid.client.sync.local_folder import LocalEntry, make_folder, make_hard_link
 from filegrid.client.sync.names import grid_name
 from filegrid.errors import InvalidRequest
 from filegrid.runtime import Runtime
@@ -74,7 +74,7 @@ class LocalBackups:
 
     def _save(self, path: Path, token: str) -> None:
         backup = self._make_parents(path.parent) / path.name
-        if not make_twin(backup, path, token=token, overwrite=True):
+        if not make_hard_link(backup, path, token=token, overwrite=True):
             _copy(path, backup, token)
         with local_errors(backup):
             sync_folder(backup.parent)

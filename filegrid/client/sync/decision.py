@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 from filegrid.client.sync.exclude import NOTHING, Excludes
 
 
-class Looks(NamedTuple):
+class EntryInfo(NamedTuple):
     """The metadata of an entry, which is available without reading its contents."""
 
     kind: Literal["file", "folder", "link", "other"]
@@ -23,7 +23,7 @@ class Looks(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Rules:
+class TransferOptions:
     """The options of one transfer.
 
     :ivar overwrite: whether to replace files that differ.
@@ -40,7 +40,7 @@ class Rules:
     """
 
     overwrite: bool
-    dresses: bool
+    updates_attributes: bool
     exact: bool = False
     delete: bool = False
     dry_run: bool = False
@@ -52,7 +52,7 @@ class Rules:
     max_delete: int | None = None
 
 
-class Step(Enum):
+class SyncAction(Enum):
     ENTER = auto()
     """Descend into the folder."""
     KEEP = auto()
@@ -66,7 +66,7 @@ class Step(Enum):
     """Remove the folder that is in the way, with its contents, before sending."""
 
 
-def is_newer(target: Looks | None, source: Looks | None) -> bool:
+def is_newer(target: EntryInfo | None, source: EntryInfo | None) -> bool:
     """Return whether both are files and the target was modified after the source."""
     if source is None or target is None or not source.kind == target.kind == "file":
         return False
@@ -75,20 +75,20 @@ def is_newer(target: Looks | None, source: Looks | None) -> bool:
     return target.modified_ns > source.modified_ns
 
 
-def decide(source: Looks, target: Looks | None, rules: Rules) -> Step:
+def decide(source: EntryInfo, target: EntryInfo | None, rules: TransferOptions) -> SyncAction:
     if source.kind == "folder":
-        return Step.ENTER
+        return SyncAction.ENTER
     if target is None:
-        return Step.SEND
+        return SyncAction.SEND
     if source.kind == target.kind == "link" and source.target == target.target:
-        return Step.KEEP
+        return SyncAction.KEEP
     if (
         source.kind == target.kind == "file"
         and source.size == target.size
         and rules.replication in (None, target.replication)
     ):
         is_like = source.modified_ns == target.modified_ns is not None
-        return Step.KEEP if is_like and not rules.checksum else Step.COMPARE
+        return SyncAction.KEEP if is_like and not rules.checksum else SyncAction.COMPARE
     if target.kind == "folder" and rules.exact:
-        return Step.CLEAR
-    return Step.SEND if rules.overwrite else Step.REFUSE
+        return SyncAction.CLEAR
+    return SyncAction.SEND if rules.overwrite else SyncAction.REFUSE

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from filegrid.client import FileClient
 from filegrid.client.local.save_batches import SaveBatcher
-from filegrid.client.sync.decision import Rules
+from filegrid.client.sync.decision import TransferOptions
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_tree import GridTree
 from filegrid.client.sync.local_folder import LocalEntry
@@ -35,7 +35,7 @@ async def download_folder(
     :param checksum: also compare the contents of files that have the same size and time.
     :raises GridError: if `target` cannot be created or the transfer cannot continue.
     """
-    rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
+    rules = TransferOptions(overwrite=overwrite, updates_attributes=overwrite, checksum=checksum)
     await receive(client, path, target, rules, report)
 
 
@@ -43,7 +43,7 @@ async def receive(
     client: FileClient,
     path: str,
     target: Path,
-    rules: Rules,
+    rules: TransferOptions,
     report: TransferReport,
     backups: Backups[LocalEntry] | None = None,
 ) -> Synced:
@@ -71,7 +71,7 @@ async def download_into(
 
     Folders require `recursive`. The other options are those of :func:`download_folder`.
     """
-    rules = Rules(overwrite=overwrite, dresses=overwrite, checksum=checksum)
+    rules = TransferOptions(overwrite=overwrite, updates_attributes=overwrite, checksum=checksum)
     tally = Tally(report)
     grid = GridTree(client, "/", rules, tally.report, named=paths, recursive=recursive)
     async with SaveBatcher(client.runtime) as saves:

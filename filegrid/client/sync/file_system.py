@@ -33,7 +33,7 @@ class FileSystem(NamedTuple):
         return None if time_ns is None else time_ns // self.tick_ns * self.tick_ns
 
 
-def try_out(folder: Path, token: str) -> FileSystem:
+def probe_file_system(folder: Path, token: str) -> FileSystem:
     """Probe a folder's file system with a temporary file. Return the defaults if that fails."""
     path = folder / partial_name("Tried", token)
     try:

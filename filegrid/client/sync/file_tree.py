@@ -14,7 +14,7 @@ from enum import Enum, auto
 from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from filegrid.client import Window
-from filegrid.client.sync.decision import Looks
+from filegrid.client.sync.decision import EntryInfo
 from filegrid.client.sync.file_system import FileSystem
 from filegrid.client.transfer_report import Usage
 from filegrid.errors import GridError
@@ -32,7 +32,7 @@ class Entry(Protocol):
         """The entry's path, in the notation of its tree."""
 
     @property
-    def looks(self) -> Looks: ...
+    def looks(self) -> EntryInfo: ...
 
 
 S = TypeVar("S", bound=Entry)
@@ -42,7 +42,7 @@ T = TypeVar("T", bound=Entry)
 T_contra = TypeVar("T_contra", bound=Entry, contravariant=True)
 
 
-class Folder(NamedTuple):
+class FolderPair(NamedTuple):
     """A folder that is being transferred."""
 
     source: str
@@ -63,12 +63,12 @@ class Pair(Generic[S, T]):
     :ivar target_looks: the target's metadata, or None if the entry is missing or has been removed.
     """
 
-    folder: Folder
+    folder: FolderPair
     name: str
     source: S | None
     target: T | None
-    source_looks: Looks | None
-    target_looks: Looks | None
+    source_looks: EntryInfo | None
+    target_looks: EntryInfo | None
 
     @property
     def inner(self) -> str:
@@ -82,7 +82,7 @@ class Pair(Generic[S, T]):
 
 
 @dataclass(frozen=True, slots=True)
-class Page(Generic[T]):
+class ListingPage(Generic[T]):
     """One page of a folder's listing, without the excluded entries.
 
     :ivar entries: the entries, sorted by name unless this is the only page.
@@ -99,7 +99,7 @@ class Page(Generic[T]):
     failures: Sequence[GridError] = ()
 
 
-class Linked(Enum):
+class LinkOutcome(Enum):
     """The outcome of :meth:`FileTree.link`."""
 
     ALREADY = auto()
@@ -144,10 +144,10 @@ class FileTree(ABC, Generic[T, S]):
         """
 
     @abstractmethod
-    def list_source(self, folder: Folder) -> AsyncIterator[Page[T]]:
+    def list_source(self, folder: FolderPair) -> AsyncIterator[ListingPage[T]]:
         """List `folder.source`, in one page or more."""
 
-    async def prefetch(self, folder: Folder, entries: Sequence[T]) -> Sequence[T]:
+    async def prefetch(self, folder: FolderPair, entries: Sequence[T]) -> Sequence[T]:
         """Return the same entries, with anything that is cheaper to fetch for all at once."""
         return entries
 
@@ -162,14 +162,16 @@ class FileTree(ABC, Generic[T, S]):
     # As the target
 
     @abstractmethod
-    async def make_root(self, source: Looks) -> bool:
+    async def make_root(self, source: EntryInfo) -> bool:
         """Create the root folder if it is missing, and return whether it was missing.
 
         This is also called in a dry run, and then changes nothing.
         """
 
     @abstractmethod
-    def list_target(self, folder: Folder, only: Sequence[S] | None) -> AsyncIterator[Page[T]]:
+    def list_target(
+        self, folder: FolderPair, only: Sequence[S] | None
+    ) -> AsyncIterator[ListingPage[T]]:
         """List `folder.target`, in one page or more.
 
         :param only: if given, entries with other names may be omitted.
@@ -223,7 +225,7 @@ class FileTree(ABC, Generic[T, S]):
         """Record that a file is up to date, so that :meth:`link` can link to it."""
 
     @abstractmethod
-    async def link(self, pair: Pair[S, T], first: Pair[S, T]) -> Linked:
+    async def link(self, pair: Pair[S, T], first: Pair[S, T]) -> LinkOutcome:
         """Make `pair` a hard link to `first`, backing up the file that it replaces."""
 
     @abstractmethod

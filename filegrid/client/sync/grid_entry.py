@@ -9,7 +9,7 @@ from typing import NamedTuple
 from filegrid.client import Content, FileClient, Stat
 from filegrid.client.local.compare import is_same
 from filegrid.client.local.source import read_small
-from filegrid.client.sync.decision import Looks
+from filegrid.client.sync.decision import EntryInfo
 from filegrid.errors import GridError
 from filegrid.runtime import Runtime
 
@@ -28,10 +28,10 @@ class GridEntry(NamedTuple):
         return self.stat.path
 
     @property
-    def looks(self) -> Looks:
+    def looks(self) -> EntryInfo:
         stat = self.stat
         time_ns = stat.modified_ns if stat.is_folder else stat.dated_ns
-        return Looks(stat.kind, stat.size, time_ns, stat.mode, stat.target, stat.replication)
+        return EntryInfo(stat.kind, stat.size, time_ns, stat.mode, stat.target, stat.replication)
 
     async def open(self) -> Content:
         """Open the file for reading."""

@@ -13,8 +13,8 @@ from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client import Attributes, FileClient, NewFile, Stat, Window
 from filegrid.client.local.partial_file import is_partial
-from filegrid.client.sync.decision import Looks, Rules
-from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
+from filegrid.client.sync.decision import EntryInfo, TransferOptions
+from filegrid.client.sync.file_tree import FileTree, FolderPair, LinkOutcome, ListingPage, Pair
 from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
 from filegrid.client.sync.hard_links import KEY, first_of, mark, with_mark
 from filegrid.client.sync.local_folder import LocalEntry
@@ -56,7 +56,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         self,
         client: FileClient,
         root: str,
-        rules: Rules,
+        rules: TransferOptions,
         report: TransferReport,
         *,
         named: Sequence[str] | None = None,
@@ -99,7 +99,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         self.root = stat.path
         return GridEntry(self._client, stat.name, stat)
 
-    async def list_source(self, folder: Folder) -> AsyncIterator[Page[GridEntry]]:
+    async def list_source(self, folder: FolderPair) -> AsyncIterator[ListingPage[GridEntry]]:
         if self._named is not None and not folder.inner:
             yield await self._list_named(self._named)
             return
@@ -113,9 +113,9 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 ]
             else:
                 entries, after = await self._list_page(folder.source, after)
-            yield Page(self._visible(folder.inner, entries), after)
+            yield ListingPage(self._visible(folder.inner, entries), after)
 
-    async def _list_named(self, paths: Sequence[str]) -> Page[GridEntry]:
+    async def _list_named(self, paths: Sequence[str]) -> ListingPage[GridEntry]:
         entries: dict[str, GridEntry] = {}
         failures = []
         for path in paths:
@@ -130,9 +130,11 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 raise
             except GridError as error:
                 failures.append(error)
-        return Page([*entries.values()], failures=failures)
+        return ListingPage([*entries.values()], failures=failures)
 
-    async def prefetch(self, folder: Folder, entries: Sequence[GridEntry]) -> Sequence[GridEntry]:
+    async def prefetch(
+        self, folder: FolderPair, entries: Sequence[GridEntry]
+    ) -> Sequence[GridEntry]:
         wanted = {entry.name for entry in entries if entry.content is None}
         if len(wanted) < MIN_PREFETCHED_FILES or (self._named is not None and not folder.inner):
             return entries
@@ -155,7 +157,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
 
     # As the target
 
-    async def make_root(self, source: Looks) -> bool:
+    async def make_root(self, source: EntryInfo) -> bool:
         try:
             old = await self._client.stat(self.root)
         except NoSuchPath:
@@ -175,17 +177,17 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         return False
 
     async def list_target(
-        self, folder: Folder, only: Sequence[LocalEntry] | None
-    ) -> AsyncIterator[Page[GridEntry]]:
+        self, folder: FolderPair, only: Sequence[LocalEntry] | None
+    ) -> AsyncIterator[ListingPage[GridEntry]]:
         if only is not None and not only:
-            yield Page(())
+            yield ListingPage(())
             return
         after: str | None = only[0].name[:-1] if only else ""
         while after is not None:
             entries, after = await self._list_page(folder.target, after)
             if only and after is not None and after >= only[-1].name:
                 after = None
-            yield Page(self._visible(folder.inner, entries), after)
+            yield ListingPage(self._visible(folder.inner, entries), after)
 
     def location_of(self, pair: _Pair) -> str:
         if pair.target is not None:
@@ -300,15 +302,15 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         if pair.target is not None and pair.target.stat.path in self._marks:
             self._stored[pair.target.stat.path] = pair.target.stat
 
-    async def link(self, pair: _Pair, first: _Pair) -> Linked:
+    async def link(self, pair: _Pair, first: _Pair) -> LinkOutcome:
         stored, path = self._stored.get(self.location_of(first)), self.location_of(pair)
         if stored is None:
-            return Linked.IMPOSSIBLE
+            return LinkOutcome.IMPOSSIBLE
         if pair.target is not None:
             old = pair.target.stat
             if self._rules.replication in (None, old.replication) and _same_content(old, stored):
                 await self.set_attributes(pair)
-                return Linked.ALREADY
+                return LinkOutcome.ALREADY
             if not self._rules.overwrite:
                 raise differs(path)
         await self.back_up(pair)
@@ -319,7 +321,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
             replication=self._rules.replication,
             metadata={KEY: self._marks[path]},
         )
-        return Linked.NOW
+        return LinkOutcome.NOW
 
     async def finish(self, *, has_failures: bool) -> None:
         if self._rules.delete and not has_failures:
@@ -349,20 +351,20 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 visible.append(entry)
         return visible
 
-    def _attributes(self, looks: Looks) -> Attributes | None:
+    def _attributes(self, looks: EntryInfo) -> Attributes | None:
         if not self._keeps_attributes:
             return None
         link = os.fsencode(looks.target)
         return Attributes(mode=looks.mode, modified_ns=looks.modified_ns, link=link)
 
-    async def _update(self, old: Stat, looks: Looks) -> None:
+    async def _update(self, old: Stat, looks: EntryInfo) -> None:
         if self._keeps_attributes:
             metadata = with_mark(old.metadata, self._marks.get(old.path, ""))
             await self._client.set_attributes(
                 old, mode=looks.mode, modified_ns=looks.modified_ns, metadata=metadata
             )
 
-    async def _update_folder(self, old: Stat, looks: Looks) -> None:
+    async def _update_folder(self, old: Stat, looks: EntryInfo) -> None:
         with suppress(NotPermitted):  # permission to add files is enough to upload into it
             await self._update(old, looks)
 

@@ -15,7 +15,7 @@ from filegrid.client.core.attributes import MAX_NS, PERMISSION_BITS
 from filegrid.client.local.partial_file import is_partial
 from filegrid.client.local.source import WITH_R
 from filegrid.client.local.streams import local_errors
-from filegrid.client.sync.decision import Looks
+from filegrid.client.sync.decision import EntryInfo
 from filegrid.client.sync.exclude import NOTHING, Excludes
 from filegrid.client.sync.names import grid_name
 from filegrid.errors import AlreadyExists, GridError, IsAFolder, NoSuchPath
@@ -53,20 +53,20 @@ class LocalEntry(NamedTuple):
         return self.info.st_dev, self.info.st_ino
 
     @property
-    def looks(self) -> Looks:
+    def looks(self) -> EntryInfo:
         """The entry's metadata, as the grid would store it."""
         info = self.info
         time_ns = info.st_mtime_ns if -MAX_NS <= info.st_mtime_ns < MAX_NS else None
         if self.link:
-            return Looks("link", 0, time_ns, None, os.fsdecode(self.link))
+            return EntryInfo("link", 0, time_ns, None, os.fsdecode(self.link))
         mode = info.st_mode & PERMISSION_BITS
         if self.is_file:
-            return Looks("file", info.st_size, time_ns, mode)
-        return Looks("folder" if self.is_folder else "other", 0, time_ns, mode)
+            return EntryInfo("file", info.st_size, time_ns, mode)
+        return EntryInfo("folder" if self.is_folder else "other", 0, time_ns, mode)
 
 
 @dataclass(slots=True)
-class Found:
+class LocalListing:
     """The entries of a local folder, sorted by name, and an error for each omitted entry.
 
     :ivar names_left_out: the grid names of the omitted entries.
@@ -81,14 +81,14 @@ class Found:
 
 def scan(
     folder: Path, inner: str = "", *, follow: bool = False, excludes: Excludes = NOTHING
-) -> Found:
+) -> LocalListing:
     """List a local folder.
 
     :param inner: its path below the transferred folder, with a trailing slash.
     :param follow: list the targets of symbolic links instead of the links.
     :raises GridError: if the folder cannot be read.
     """
-    found = Found()
+    found = LocalListing()
     with local_errors(folder), os.scandir(folder) as entries:
         for one in entries:
             name = grid_name(one.name)
@@ -106,12 +106,12 @@ def scan(
     return found
 
 
-def gather(sources: Iterable[Path], *, recursive: bool) -> Found:
+def gather(sources: Iterable[Path], *, recursive: bool) -> LocalListing:
     """List the given paths as if they were in one folder, following symbolic links.
 
     :param recursive: whether folders are allowed.
     """
-    found = Found()
+    found = LocalListing()
     names: set[str] = set()
     for source in sources:
         name = source.name if source.name not in ("", "..") else source.resolve().name
@@ -134,7 +134,7 @@ def gather(sources: Iterable[Path], *, recursive: bool) -> Found:
     return found
 
 
-def _add(found: Found, name: str, path: Path, info: os.stat_result, *, follow: bool) -> None:
+def _add(found: LocalListing, name: str, path: Path, info: os.stat_result, *, follow: bool) -> None:
     link = b""
     try:
         if stat.S_ISLNK(info.st_mode):
@@ -152,7 +152,7 @@ def _add(found: Found, name: str, path: Path, info: os.stat_result, *, follow: b
         found.entries.append(LocalEntry(path, name, info, link))
 
 
-def look(path: Path) -> LocalEntry:
+def lstat_entry(path: Path) -> LocalEntry:
     """Return the entry at `path`, without following a symbolic link."""
     with local_errors(path):
         info = path.lstat()
@@ -175,7 +175,7 @@ def make_folder(path: Path, mode: int | None) -> bool:
             found = path.lstat()
             if not stat.S_ISDIR(found.st_mode):
                 raise
-            _open(path, found)
+            _make_writable(path, found)
             return False
     return True
 
@@ -190,19 +190,19 @@ def make_link(
     with local_errors(path):
         if not overwrite:
             path.symlink_to(target)
-            _dress(path, None, modified_ns)
+            _set_attributes(path, None, modified_ns)
             return
         temporary = path.with_name(f".link.filegrid-part-{token}")
         temporary.symlink_to(target)
         try:
-            _dress(temporary, None, modified_ns)
+            _set_attributes(temporary, None, modified_ns)
             temporary.replace(path)
         except BaseException:
             temporary.unlink()
             raise
 
 
-def make_twin(path: Path, of: Path, *, token: str, overwrite: bool) -> bool:
+def make_hard_link(path: Path, of: Path, *, token: str, overwrite: bool) -> bool:
     """Make `path` a hard link to `of`. Return False if the file system cannot create the link.
 
     :param overwrite: whether an existing file or link at `path` may be replaced.
@@ -224,7 +224,7 @@ def make_twin(path: Path, of: Path, *, token: str, overwrite: bool) -> bool:
     return True
 
 
-class Dress(NamedTuple):
+class AttributeUpdate(NamedTuple):
     """The permissions and time to set on a path. None leaves an attribute unchanged."""
 
     path: Path
@@ -232,19 +232,19 @@ class Dress(NamedTuple):
     modified_ns: int | None
 
 
-def dress(wanted: Sequence[Dress]) -> list[GridError]:
+def apply_attributes(wanted: Sequence[AttributeUpdate]) -> list[GridError]:
     """Set the permission bits and times of files, folders and links, and return the errors."""
     errors = []
     for one in wanted:
         try:
             with local_errors(one.path):
-                _dress(*one)
+                _set_attributes(*one)
         except GridError as error:
             errors.append(error)
     return errors
 
 
-def _dress(path: Path, mode: int | None, modified_ns: int | None) -> None:
+def _set_attributes(path: Path, mode: int | None, modified_ns: int | None) -> None:
     if mode is not None:
         _set_permissions(path, mode)
     if modified_ns is not None:
@@ -297,14 +297,14 @@ def _unlink_or_list(path: Path) -> list[tuple[str, bool]] | None:
     with local_errors(path), suppress(FileNotFoundError):
         info = path.lstat()
         if stat.S_ISDIR(info.st_mode):
-            _open(path, info)
+            _make_writable(path, info)
             with os.scandir(path) as found:
                 return [(one.name, one.is_dir(follow_symlinks=False)) for one in found]
         path.unlink()
     return None
 
 
-def _open(path: Path, info: os.stat_result) -> None:
+def _make_writable(path: Path, info: os.stat_result) -> None:
     """Give the owner full access to a folder that we own. The transfer restores its mode later."""
     if info.st_mode & OWNER_BITS != OWNER_BITS and info.st_uid == os.geteuid():
         path.chmod(stat.S_IMODE(info.st_mode) | OWNER_BITS)
@@ -312,6 +312,6 @@ def _open(path: Path, info: os.stat_result) -> None:
 
 def exists(path: Path) -> bool:
     with suppress(NoSuchPath):
-        look(path)
+        lstat_entry(path)
         return True
     return False

@@ -17,21 +17,21 @@ from filegrid.client.local.save_batches import BATCH_SIZE, SaveBatcher
 from filegrid.client.local.streams import local_errors
 from filegrid.client.local.target import SmallFile, TargetOptions, write_small
 from filegrid.client.read.download import new_token, to_path
-from filegrid.client.sync.decision import Looks, Rules
-from filegrid.client.sync.file_system import try_out
-from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair
+from filegrid.client.sync.decision import EntryInfo, TransferOptions
+from filegrid.client.sync.file_system import probe_file_system
+from filegrid.client.sync.file_tree import FileTree, FolderPair, LinkOutcome, ListingPage, Pair
 from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
 from filegrid.client.sync.local_folder import (
     OWNER_BITS,
-    Dress,
-    Found,
+    AttributeUpdate,
     LocalEntry,
-    dress,
+    LocalListing,
+    apply_attributes,
     gather,
-    look,
+    lstat_entry,
     make_folder,
+    make_hard_link,
     make_link,
-    make_twin,
     remove,
     scan,
 )
@@ -59,7 +59,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         self,
         saves: SaveBatcher,
         root: Path,
-        rules: Rules,
+        rules: TransferOptions,
         report: TransferReport,
         *,
         named: Sequence[Path] | None = None,
@@ -74,7 +74,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         self._named = named
         self._recursive = recursive
         self._saving = DeferredSemaphore(SAVES_IN_FLIGHT)
-        self._folder_attributes: list[Dress] = []  # applied last, since each write changes them
+        self._folder_attributes: list[
+            AttributeUpdate
+        ] = []  # applied last, since each write changes them
         self._part_files: list[Path] = []
         self._linkable: dict[str, tuple[int, int] | None] = {}
         """The first name of each hard link group that is up to date, mapped to its device and
@@ -86,7 +88,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
 
     async def read_root(self) -> LocalEntry:
         root = Path(self.root)
-        entry = await self._run(look, root.resolve())
+        entry = await self._run(lstat_entry, root.resolve())
         if not entry.is_folder:
             raise NotAFolder(
                 "the source is not a folder",
@@ -95,9 +97,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
             )
         return entry
 
-    async def list_source(self, folder: Folder) -> AsyncIterator[Page[LocalEntry]]:
+    async def list_source(self, folder: FolderPair) -> AsyncIterator[ListingPage[LocalEntry]]:
         found = await self._run(self._scan, Path(folder.source), folder.inner)
-        yield Page(found.entries, left_out=found.left_out, unreadable=found.names_left_out)
+        yield ListingPage(found.entries, left_out=found.left_out, unreadable=found.names_left_out)
 
     def hard_link_key(self, entry: LocalEntry) -> Hashable | None:
         return entry.inode if entry.info.st_nlink > 1 and entry.is_file else None
@@ -116,21 +118,21 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                         total.bytes += entry.looks.size
         return total
 
-    def _scan(self, path: Path, inner: str) -> Found:
+    def _scan(self, path: Path, inner: str) -> LocalListing:
         if self._named is not None and not inner:
             return gather(self._named, recursive=self._recursive)
         return scan(path, inner, follow=self._rules.follow, excludes=self._rules.excludes)
 
     # As the target
 
-    async def make_root(self, source: Looks) -> bool:
+    async def make_root(self, source: EntryInfo) -> bool:
         root = Path(self.root)
         is_new = await self._run(self._make_root, root, source)
         if not self._rules.dry_run:
-            self.file_system = await self._run(try_out, root, new_token(self._runtime))
+            self.file_system = await self._run(probe_file_system, root, new_token(self._runtime))
         return is_new
 
-    def _make_root(self, root: Path, source: Looks) -> bool:
+    def _make_root(self, root: Path, source: EntryInfo) -> bool:
         with local_errors(root):
             if root.is_dir():  # also through a link, because the user named it
                 return False
@@ -140,15 +142,15 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
             with local_errors(root):
                 make_folders(root.parent)
         is_new = make_folder(root, source.mode)
-        self._folder_attributes.append(Dress(root, source.mode, source.modified_ns))
+        self._folder_attributes.append(AttributeUpdate(root, source.mode, source.modified_ns))
         return is_new
 
     async def list_target(
-        self, folder: Folder, only: Sequence[GridEntry] | None
-    ) -> AsyncIterator[Page[LocalEntry]]:
+        self, folder: FolderPair, only: Sequence[GridEntry] | None
+    ) -> AsyncIterator[ListingPage[LocalEntry]]:
         found = await self._run(self._scan, Path(folder.target), folder.inner)
         self._part_files += found.unfinished
-        yield Page(found.entries)
+        yield ListingPage(found.entries)
 
     def location_of(self, pair: _Pair) -> str:
         return str(_path(pair))
@@ -161,12 +163,12 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         if is_new or is_locked:
             is_new = await self._run(make_folder, path, source.mode)
         mode = modified_ns = None
-        if is_new or self._rules.dresses:
+        if is_new or self._rules.updates_attributes:
             mode, modified_ns = source.mode, source.modified_ns
         if old is not None and mode is None and is_locked:
             mode = old.mode
         if (mode, modified_ns) != (None, None):
-            self._folder_attributes.append(Dress(path, mode, modified_ns))
+            self._folder_attributes.append(AttributeUpdate(path, mode, modified_ns))
         return is_new
 
     async def compare(self, pairs: Sequence[_Pair]) -> Sequence[bool | GridError]:
@@ -240,7 +242,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
     async def set_attributes(self, pair: _Pair) -> None:
         looks = pair.source_looks
         assert looks is not None
-        await self._apply([Dress(_path(pair), looks.mode, looks.modified_ns)])
+        await self._apply([AttributeUpdate(_path(pair), looks.mode, looks.modified_ns)])
 
     async def remove(self, pair: _Pair) -> None:
         await self._run(remove, _path(pair), pair.inner, self._rules.excludes)
@@ -252,17 +254,23 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         if self._first_names and pair.target is not None and pair.inner in self._first_names:
             self._linkable[pair.inner] = pair.target.inode
 
-    async def link(self, pair: _Pair, first: _Pair) -> Linked:
+    async def link(self, pair: _Pair, first: _Pair) -> LinkOutcome:
         if first.inner not in self._linkable:
-            return Linked.IMPOSSIBLE
+            return LinkOutcome.IMPOSSIBLE
         if pair.target is not None:
             if pair.target.inode == self._linkable[first.inner]:
-                return Linked.ALREADY
+                return LinkOutcome.ALREADY
             if not self._rules.overwrite:
-                return Linked.IMPOSSIBLE
+                return LinkOutcome.IMPOSSIBLE
             await self.back_up(pair)
-        link = partial(make_twin, token=new_token(self._runtime), overwrite=self._rules.overwrite)
-        return Linked.NOW if await self._run(link, _path(pair), _path(first)) else Linked.IMPOSSIBLE
+        link = partial(
+            make_hard_link, token=new_token(self._runtime), overwrite=self._rules.overwrite
+        )
+        return (
+            LinkOutcome.NOW
+            if await self._run(link, _path(pair), _path(first))
+            else LinkOutcome.IMPOSSIBLE
+        )
 
     async def finish(self, *, has_failures: bool) -> None:
         """Remove abandoned part files, then set the folders' attributes, the innermost first.
@@ -274,9 +282,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 await self._run(remove_if_abandoned, path)
         await self._apply(self._folder_attributes[::-1])
 
-    async def _apply(self, attributes: Sequence[Dress]) -> None:
+    async def _apply(self, attributes: Sequence[AttributeUpdate]) -> None:
         if attributes:
-            for error in await self._run(dress, attributes):
+            for error in await self._run(apply_attributes, attributes):
                 self._report.failed(error)
 
 

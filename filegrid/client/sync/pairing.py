@@ -6,13 +6,13 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from dataclasses import replace
 
 from filegrid.client.sync.file_system import FileSystem, folded
-from filegrid.client.sync.file_tree import Folder, Page, Pair, S, T
+from filegrid.client.sync.file_tree import FolderPair, ListingPage, Pair, S, T
 
 
 async def paired(
-    folder: Folder,
-    sources: AsyncIterator[Page[S]],
-    list_targets: Callable[[Sequence[S] | None], AsyncIterator[Page[T]]],
+    folder: FolderPair,
+    sources: AsyncIterator[ListingPage[S]],
+    list_targets: Callable[[Sequence[S] | None], AsyncIterator[ListingPage[T]]],
 ) -> AsyncIterator[list[Pair[S, T]]]:
     """Yield each name once, while holding at most one page of each listing.
 
@@ -22,7 +22,7 @@ async def paired(
     unreadable = {*page.unreadable}
     source, source_end = page.entries, page.last
     targets = list_targets(source if source_end is None else None)
-    target_page: Page[T] = Page(()) if folder.is_new else await anext(targets)
+    target_page: ListingPage[T] = ListingPage(()) if folder.is_new else await anext(targets)
     target, target_end = target_page.entries, target_page.last
     while True:
         end = min((one for one in (source_end, target_end) if one is not None), default=None)
@@ -45,7 +45,7 @@ async def paired(
             target, target_end = target_page.entries, target_page.last
 
 
-def pair_of(folder: Folder, source: S | None, target: T | None) -> Pair[S, T]:
+def pair_of(folder: FolderPair, source: S | None, target: T | None) -> Pair[S, T]:
     """Pair two entries, of which at least one is given."""
     entry = source or target
     assert entry is not None

@@ -9,7 +9,7 @@ from typing import Any
 
 from filegrid.client import FileClient
 from filegrid.client.sync.backups import GridBackups, LocalBackups
-from filegrid.client.sync.decision import Rules
+from filegrid.client.sync.decision import TransferOptions
 from filegrid.client.sync.downloads import receive
 from filegrid.client.sync.exclude import Excludes, exactly
 from filegrid.client.sync.file_tree import Backups
@@ -55,9 +55,9 @@ async def sync(
     backups = None if backup_dir is None else await _backups(client, backup_dir, target)
     if backups is not None and backups.inner:
         patterns.append(exactly(backups.inner))
-    rules = Rules(
+    rules = TransferOptions(
         overwrite=True,
-        dresses=True,
+        updates_attributes=True,
         exact=True,
         delete=delete,
         dry_run=dry_run,

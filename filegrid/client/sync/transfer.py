@@ -16,8 +16,16 @@ from twisted.internet.defer import Deferred
 
 from filegrid.client import Window
 from filegrid.client.local.source import read_groups
-from filegrid.client.sync.decision import Rules, Step, decide, is_newer
-from filegrid.client.sync.file_tree import FileTree, Folder, Linked, Page, Pair, S, T
+from filegrid.client.sync.decision import SyncAction, TransferOptions, decide, is_newer
+from filegrid.client.sync.file_tree import (
+    FileTree,
+    FolderPair,
+    LinkOutcome,
+    ListingPage,
+    Pair,
+    S,
+    T,
+)
 from filegrid.client.sync.pairing import as_stored, fold_case, pair_of, paired
 from filegrid.client.transfer_report import (
     FILES_IN_FLIGHT,
@@ -30,7 +38,9 @@ from filegrid.client.transfer_report import (
 )
 from filegrid.errors import AlreadyExists, GridError, IsAFolder, Unavailable
 
-IS_MOUNTED = "check that its disk is mounted; to empty the target, remove its contents directly"
+EMPTY_SOURCE_ADVICE = (
+    "check that its disk is mounted; to empty the target, remove its contents directly"
+)
 
 SYSTEM_NAMES = frozenset(
     {"lost+found", ".DS_Store", ".Trashes", ".fseventsd", ".Spotlight-V100", ".snapshot", ".zfs"}
@@ -97,7 +107,7 @@ class Transfer(Generic[S, T]):
     """
 
     def __init__(
-        self, source: FileTree[S, Any], target: FileTree[T, S], rules: Rules, tally: Tally
+        self, source: FileTree[S, Any], target: FileTree[T, S], rules: TransferOptions, tally: Tally
     ) -> None:
         self.done = tally.done
         self._source = source
@@ -125,19 +135,19 @@ class Transfer(Generic[S, T]):
 
         :param is_new: whether the target's root is known to be empty.
         """
-        top = Folder(self._source.root, self._target.root, "", is_new)
+        top = FolderPair(self._source.root, self._target.root, "", is_new)
         async with counting(self._report, self._source.usage):
             async with self._files:
                 await visit_all([top], self._visit)
             if self._hard_links:
-                await self._bring_hard_links()
+                await self._send_hard_links()
             if self._rules.delete:
-                await self._clear()
+                await self._delete_extras()
             if not self._rules.dry_run:
                 await self._target.finish(has_failures=bool(self.done.failed))
         return self.done
 
-    async def _pairs(self, folder: Folder) -> AsyncIterator[list[Pair[S, T]]]:
+    async def _pairs(self, folder: FolderPair) -> AsyncIterator[list[Pair[S, T]]]:
         """Yield the entries of a folder on both sides, as the target would store them."""
         file_system = self._target.file_system
         pages = paired(
@@ -156,7 +166,7 @@ class Transfer(Generic[S, T]):
             is_exact = file_system.tick_ns == 1
             yield page if is_exact else [as_stored(pair, file_system) for pair in page]
 
-    async def _source_pages(self, folder: Folder) -> AsyncIterator[Page[S]]:
+    async def _source_pages(self, folder: FolderPair) -> AsyncIterator[ListingPage[S]]:
         async for page in self._source.list_source(folder):
             for error in page.left_out:
                 self._report.leave_out(error)
@@ -164,7 +174,7 @@ class Transfer(Generic[S, T]):
                 self._report.failed(error)
             yield page
 
-    async def _visit(self, folder: Folder, below: list[Folder]) -> None:
+    async def _visit(self, folder: FolderPair, below: list[FolderPair]) -> None:
         try:
             async for pairs in self._pairs(folder):
                 await self._take(pairs, below)
@@ -173,7 +183,7 @@ class Transfer(Generic[S, T]):
         except GridError as error:  # for example, the folder was removed concurrently
             self._report.failed(error)
 
-    async def _take(self, pairs: Sequence[Pair[S, T]], below: list[Folder]) -> None:
+    async def _take(self, pairs: Sequence[Pair[S, T]], below: list[FolderPair]) -> None:
         folders: list[Pair[S, T]] = []
         files: list[Pair[S, T]] = []
         for pair in pairs:
@@ -197,7 +207,7 @@ class Transfer(Generic[S, T]):
                 (files if key is None else self._hard_links.setdefault(key, [])).append(pair)
         if folders:
             below += await self._enter_all(folders)
-        await self._sort(files)
+        await self._dispatch(files)
 
     def _holds_backups(self, pair: Pair[S, T]) -> bool:
         backups = self._target.backups
@@ -210,9 +220,9 @@ class Transfer(Generic[S, T]):
         self._report.kept(pair.size)
         self._report.ended()
 
-    async def _enter_all(self, pairs: Sequence[Pair[S, T]]) -> list[Folder]:
+    async def _enter_all(self, pairs: Sequence[Pair[S, T]]) -> list[FolderPair]:
         """Create or update the target folders, and return those for which this succeeded."""
-        entered: dict[str, Folder] = {}
+        entered: dict[str, FolderPair] = {}
 
         async def enter(pair: Pair[S, T]) -> None:
             assert pair.source is not None
@@ -225,11 +235,16 @@ class Transfer(Generic[S, T]):
                 pair = replace(pair, target_looks=None)
             if not self._rules.dry_run:
                 is_new = await self._target.make_folder(pair)
-            entered[pair.name] = Folder(
+            entered[pair.name] = FolderPair(
                 location, self._target.location_of(pair), f"{pair.inner}/", is_new
             )
             source, target = pair.source_looks, pair.target_looks
-            if self._rules.dresses and source and target and source.mode not in (None, target.mode):
+            if (
+                self._rules.updates_attributes
+                and source
+                and target
+                and source.mode not in (None, target.mode)
+            ):
                 self.done.updated += 1
                 self._report.did("update", f"{pair.inner}/")
 
@@ -238,21 +253,21 @@ class Transfer(Generic[S, T]):
                 await window.add(self._safely(partial(enter, pair)))
         return [entered[pair.name] for pair in pairs if pair.name in entered]
 
-    async def _sort(self, pairs: Sequence[Pair[S, T]]) -> None:
+    async def _dispatch(self, pairs: Sequence[Pair[S, T]]) -> None:
         """Send, keep or reject each file and link, based on its metadata or contents."""
         send, compare = [], []
         for pair in pairs:
             assert pair.source_looks is not None
             step = decide(pair.source_looks, pair.target_looks, self._rules)
-            if step is Step.KEEP:
+            if step is SyncAction.KEEP:
                 await self._keep(pair)
-            elif step is Step.SEND:
+            elif step is SyncAction.SEND:
                 send.append(pair)
-            elif step is Step.COMPARE:
+            elif step is SyncAction.COMPARE:
                 compare.append(pair)
-            elif step is Step.CLEAR and self._rules.delete:
+            elif step is SyncAction.CLEAR and self._rules.delete:
                 self._blocked.append(pair)
-            elif step is Step.CLEAR:
+            elif step is SyncAction.CLEAR:
                 self._refuse(
                     IsAFolder(
                         "cannot replace a folder with a file or link",
@@ -262,9 +277,9 @@ class Transfer(Generic[S, T]):
                 )
             else:
                 self._refuse(differs(self._target.location_of(pair)))
-        await self._bring(send)
+        await self._send(send)
         for batch in read_groups(compare, lambda pair: pair.size):
-            await self._bring(await self._changed(batch))
+            await self._send(await self._changed(batch))
 
     async def _changed(self, pairs: Sequence[Pair[S, T]]) -> list[Pair[S, T]]:
         """Compare contents, and return the pairs that differ and may be replaced."""
@@ -292,22 +307,22 @@ class Transfer(Generic[S, T]):
         """Count an unchanged file, and return whether its attributes are up to date too."""
         self.done.unchanged += 1
         self._report.kept(pair.size)
-        is_dressed = self._is_dressed(pair) and self._target.has_extra_attributes(pair)
-        if not is_dressed:
+        is_current = self._attributes_match(pair) and self._target.has_extra_attributes(pair)
+        if not is_current:
             self.done.updated += 1
             self._report.did("update", pair.inner)
-        return is_dressed
+        return is_current
 
-    def _is_dressed(self, pair: Pair[S, T]) -> bool:
+    def _attributes_match(self, pair: Pair[S, T]) -> bool:
         """Return whether the target already has the required permissions and time."""
         source, target = pair.source_looks, pair.target_looks
-        if not self._rules.dresses or source is None or target is None:
+        if not self._rules.updates_attributes or source is None or target is None:
             return True
         return source.mode in (None, target.mode) and (
             source.modified_ns in (None, target.modified_ns)
         )
 
-    async def _bring(self, pairs: Sequence[Pair[S, T]]) -> None:
+    async def _send(self, pairs: Sequence[Pair[S, T]]) -> None:
         if not self._rules.dry_run:
             ready = await self._prefetched(await self._backed_up(pairs))
             await self._target.write(ready, self._files, self._sent)
@@ -353,23 +368,23 @@ class Transfer(Generic[S, T]):
             self._report.ended()
         return [pair for pair in pairs if pair.inner in saved]
 
-    async def _bring_hard_links(self) -> None:
+    async def _send_hard_links(self) -> None:
         """Transfer each file that has several names once, and link its other names to it."""
         groups = [sorted(group, key=lambda pair: pair.inner) for group in self._hard_links.values()]
         self._target.plan_hard_links(groups)
         if self._rules.dry_run:
-            await self._sort([pair for group in groups for pair in group])
+            await self._dispatch([pair for group in groups for pair in group])
             return
         async with self._new_window():
-            await self._sort([group[0] for group in groups])
+            await self._dispatch([group[0] for group in groups])
         alone: list[Pair[S, T]] = []
 
         async def link(pair: Pair[S, T], first: Pair[S, T]) -> None:
             outcome = await self._target.link(pair, first)
-            if outcome is Linked.IMPOSSIBLE:
+            if outcome is LinkOutcome.IMPOSSIBLE:
                 alone.append(pair)
                 return
-            if outcome is Linked.NOW:
+            if outcome is LinkOutcome.NOW:
                 self._sent(pair)
             else:
                 self._kept(pair)
@@ -380,20 +395,20 @@ class Transfer(Generic[S, T]):
                 for pair in others:
                     await window.add(self._safely(partial(link, pair, first)))
         async with self._new_window():
-            await self._sort(alone)
+            await self._dispatch(alone)
 
     def _new_window(self) -> Window:
         self._files = Window(FILES_IN_FLIGHT)
         return self._files
 
-    async def _clear(self) -> None:
+    async def _delete_extras(self) -> None:
         """Delete entries that the source lacks, and folders that are in the way of its files.
 
         :raises GridError: if the source is empty and there are entries to delete.
         """
         if self._is_empty and self._extras:
             what = "the source is empty, so nothing was deleted"
-            raise GridError(what, self._source.root, advice=IS_MOUNTED)
+            raise GridError(what, self._source.root, advice=EMPTY_SOURCE_ADVICE)
         if self.done.failed:
             self._report.noted("nothing was deleted because the transfer had errors")
             return
@@ -416,7 +431,7 @@ class Transfer(Generic[S, T]):
             replace(pair, target_looks=None) for pair in self._blocked if pair.inner in removed
         ]
         async with self._new_window():
-            await self._bring(unblocked)
+            await self._send(unblocked)
 
     async def _within_max_delete(self, pairs: list[Pair[S, T]]) -> list[Pair[S, T]]:
         """Return the pairs that may be deleted, and report the others as one failure.
@@ -444,7 +459,7 @@ class Transfer(Generic[S, T]):
         found = [top]
         for pair in found:  # grows as folders are listed
             if pair.target is not None and pair.target.looks.kind == "folder":
-                folder = Folder("", pair.target.location, f"{pair.inner}/", is_new=False)
+                folder = FolderPair("", pair.target.location, f"{pair.inner}/", is_new=False)
                 async for page in self._target.list_target(folder, None):
                     found += [pair_of(folder, None, entry) for entry in page.entries]
         return found

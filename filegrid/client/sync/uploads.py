@@ -9,7 +9,7 @@ from pathlib import Path
 from filegrid.client import FileClient, normalize_path
 from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED
 from filegrid.client.local.save_batches import SaveBatcher
-from filegrid.client.sync.decision import Rules
+from filegrid.client.sync.decision import TransferOptions
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.grid_entry import GridEntry
 from filegrid.client.sync.grid_tree import GridTree
@@ -42,9 +42,9 @@ async def upload_folder(
     :param checksum: also compare the contents of files that have the same size and time.
     :raises GridError: if `path` cannot be created or the transfer cannot continue.
     """
-    rules = Rules(
+    rules = TransferOptions(
         overwrite=overwrite,
-        dresses=True,
+        updates_attributes=True,
         replication=replication,
         follow=follow,
         checksum=checksum,
@@ -56,7 +56,7 @@ async def send(
     client: FileClient,
     source: Path,
     path: str,
-    rules: Rules,
+    rules: TransferOptions,
     report: TransferReport,
     backups: Backups[GridEntry] | None = None,
 ) -> Synced:
@@ -84,9 +84,9 @@ async def upload_into(
     top = await client.stat(path)
     if not top.is_folder:
         raise NotAFolder("this is a file, not a folder", path)
-    rules = Rules(
+    rules = TransferOptions(
         overwrite=overwrite,
-        dresses=True,
+        updates_attributes=True,
         replication=replication,
         follow=follow,
         checksum=checksum,
@@ -101,7 +101,7 @@ async def _upload(
     client: FileClient,
     source: Path,
     path: str,
-    rules: Rules,
+    rules: TransferOptions,
     report: TransferReport,
     *,
     backups: Backups[GridEntry] | None = None,
@@ -111,7 +111,7 @@ async def _upload(
     keeps_attributes = (await client.settings()).level >= Level.ATTRIBUTES
     if not keeps_attributes:  # such heads cannot store links either
         report.noted(ATTRIBUTES_NOT_STORED)
-        rules = replace(rules, follow=True, dresses=False)
+        rules = replace(rules, follow=True, updates_attributes=False)
     tally = Tally(report)
     saves = SaveBatcher(client.runtime)  # a source saves nothing, so this needs no closing
     local = LocalTree(saves, source, rules, tally.report, named=named, recursive=recursive)

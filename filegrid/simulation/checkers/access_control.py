@@ -11,19 +11,19 @@ from filegrid.client.grid import GridClient
 from filegrid.errors import ContentCollected, NotPermitted
 from filegrid.protocol.wire.head_pb2 import Manifest, ManifestPage
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.violation import RIGHTS_PROMISE
+from filegrid.simulation.violation import PERMISSIONS_INVARIANT
 
 MAX_FILES = 20
 """The maximum number of files to request; each one takes some time."""
 
 
-class Guarded(Checker):
+class AccessControlChecker(Checker):
     """Invariant: once grants exist, a client that has none is denied every request.
 
     The restricted client itself checks that limited permissions are not exceeded.
     """
 
-    promise = RIGHTS_PROMISE
+    promise = PERMISSIONS_INVARIANT
 
     async def finish(self) -> None:
         grid = self.world.grid

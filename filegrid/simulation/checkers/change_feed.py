@@ -22,11 +22,11 @@ TIMEOUT_SECONDS = 3.0
 
 PAUSE_SECONDS = 0.5
 
-NOT_NOW = (Unavailable, UnsupportedVersion)
+RETRYABLE_ERRORS = (Unavailable, UnsupportedVersion)
 """Errors after which the watcher retries. The feed is unavailable while there are 0.1.0 heads."""
 
 
-class Told(Checker):
+class ChangeFeedChecker(Checker):
     """Invariant: a watcher receives every change exactly once and in order, across failovers."""
 
     promise = "whoever watches is told of each change once it is made, in order, and of each once"
@@ -39,7 +39,7 @@ class Told(Checker):
         )
         self._watch = self._client.watch("/")
         self._begun: tuple[float, int] | None = None  # start time and change number
-        self._told: list[Change] = []
+        self._received: list[Change] = []
         self._watching = Deferred.fromCoroutine(self._follow())
         self._watching.addErrback(world.failed)
 
@@ -52,12 +52,12 @@ class Told(Checker):
                         self._begun = self.world.seconds, self._watch.since or 0
                     change = await self._watch.next()
                     assert change is not None
-                    self._told.append(change)
-                except NOT_NOW:
+                    self._received.append(change)
+                except RETRYABLE_ERRORS:
                     await self.world.sleep(PAUSE_SECONDS)
 
     async def finish(self) -> None:
-        await self.world.becomes("the watcher has not received all changes", self._has_caught_up)
+        await self.world.wait_until("the watcher has not received all changes", self._has_caught_up)
         self._watching.cancel()
         await self._client.close()
         assert self._begun is not None
@@ -66,14 +66,14 @@ class Told(Checker):
         assert leader is not None
         kept = leader._namespace.changes_after(first, 10**6)
         noted = [one.number for one in kept if one.kind in FILE_KINDS]
-        told = [one.number for one in self._told]
+        told = [one.number for one in self._received]
         if told != noted:
             differ = sorted(set(told) ^ set(noted))
             raise self.broken(
                 f"the watcher received {len(told)} changes for {len(noted)} committed, or "
                 f"received them out of order; they differ in {differ}"
             )
-        versions = {one.version for one in self._told}
+        versions = {one.version for one in self._received}
         for one in self.participants.written:
             if one.began > begun and one.version not in versions:
                 raise self.broken(f"{one} was acknowledged but never reached the watcher")

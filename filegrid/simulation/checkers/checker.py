@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar
 
-from filegrid.simulation.violation import Broken
+from filegrid.simulation.violation import InvariantViolation
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -42,5 +42,5 @@ class Checker:
     def close(self) -> None:
         """Release the checker's resources, however the run ended."""
 
-    def broken(self, detail: str) -> Broken:
-        return Broken(self.promise, detail)
+    def broken(self, detail: str) -> InvariantViolation:
+        return InvariantViolation(self.promise, detail)

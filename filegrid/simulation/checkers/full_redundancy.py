@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from filegrid.chunk.service import ChunkServer
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.disk_contents import named_chunks, where_stored
+from filegrid.simulation.disk_contents import referenced_chunks, replica_holders
 
 
-class Redundant(Checker):
+class FullRedundancyChecker(Checker):
     """Invariant: at the end, every chunk has all its replicas intact and no garbage remains.
 
     The replicas must span at least two racks if the grid has two.
@@ -16,8 +16,8 @@ class Redundant(Checker):
     promise = "the grid comes back to full redundancy, and gives back all other space"
 
     async def finish(self) -> None:
-        await self.world.becomes("the leader reports too few replicas", self._is_counted_whole)
-        await self.world.becomes(
+        await self.world.wait_until("the leader reports too few replicas", self._is_counted_whole)
+        await self.world.wait_until(
             "the replicas on disk differ from the required replicas", self._is_whole
         )
         for machine in self.world.grid.chunk_servers:
@@ -35,10 +35,10 @@ class Redundant(Checker):
         return whole and not counts.repairing
 
     async def _is_whole(self) -> bool:
-        leader, named = self.world.grid.leading(), named_chunks(self.world.grid)
+        leader, named = self.world.grid.leading(), referenced_chunks(self.world.grid)
         if named is None or leader is None:
             return False
-        there = where_stored(self.world.grid)
+        there = replica_holders(self.world.grid)
         racks = {
             one.name: one.rack for one in leader._roster if not leader._roster.is_gone(one.name)
         }

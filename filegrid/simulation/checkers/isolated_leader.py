@@ -14,7 +14,7 @@ step-down.
 """
 
 
-class Heard(Checker):
+class IsolatedLeaderChecker(Checker):
     """Invariant: a leader cut off from all chunk servers yields to a head that reaches them.
 
     The new leader must then keep the leadership.

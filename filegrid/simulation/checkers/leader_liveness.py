@@ -24,7 +24,7 @@ expire.
 _Majority: TypeAlias = tuple[Head, ...]
 
 
-class Led(Checker):
+class LeaderLivenessChecker(Checker):
     """Invariant: a majority of healthy, connected heads soon elects a leader (R6).
 
     A slow, unreachable or flapping head must not delay the election. The checker also records which

@@ -10,16 +10,16 @@ from filegrid.simulation.clients.shared_files import parts
 from filegrid.simulation.linearizability import (
     EMPTY_TREE,
     Kind,
+    SearchLimitExceeded,
     Step,
-    TooLong,
     is_linearizable,
 )
-from filegrid.simulation.violation import BYTES_PROMISE, Broken
+from filegrid.simulation.violation import INTEGRITY_INVARIANT, InvariantViolation
 
 S = TypeVar("S")
 
 
-class Linearizable(Checker):
+class LinearizableChecker(Checker):
     """Invariant: one total order of the operations on a shared file or folder explains every
     result.
     """
@@ -32,7 +32,9 @@ class Linearizable(Checker):
             written = {part for one in changes for part in parts(one.value or "")}
             found = {part for one in history for part in parts(one.value or "")}
             if strange := found - written:
-                raise Broken(BYTES_PROMISE, f"{path} contained {strange}, which no client wrote")
+                raise InvariantViolation(
+                    INTEGRITY_INVARIANT, f"{path} contained {strange}, which no client wrote"
+                )
             self._judge(path, history, None)
         for top, calls in self.participants.trees.histories.items():
             self._judge(f"/{top}", calls, EMPTY_TREE)
@@ -40,7 +42,7 @@ class Linearizable(Checker):
     def _judge(self, path: str, history: Sequence[Step[S]], initial: S) -> None:
         try:
             explained = is_linearizable(history, initial)
-        except TooLong as error:
+        except SearchLimitExceeded as error:
             self.world.note(f"{path} is not judged: {error}")
             return
         if not explained:

@@ -7,7 +7,7 @@ from heapq import heappop, heappush
 from filegrid.simulation.checkers.checker import Checker
 
 
-class LogOrder(Checker):
+class LogOrderChecker(Checker):
     """Invariant: a change acknowledged before another one began precedes it in the log.
 
     This holds across files, clients and leaders.

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 
-class OneByOne(Checker):
+class MembershipStepsChecker(Checker):
     """Invariant: a leader changes one voter at a time, and commits each change before the next
     (R7).
 

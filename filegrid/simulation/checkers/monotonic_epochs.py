@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 
-class Epochs(Checker):
+class MonotonicEpochsChecker(Checker):
     """Invariant: the votes of heads and the fences of chunk servers never move backwards (R13).
 
     A head that has voted casts no other vote in that epoch or an earlier one. A chunk server that
@@ -36,7 +36,7 @@ class Epochs(Checker):
         self._votes: dict[Member, Ballot] = {}
         self._fences: dict[tuple[str, bytes], tuple[int, Epoch]] = {}
         self._seen: dict[Machine, object] = {}  # each node's last vote or fence
-        participants.damage.tell_gone_back = self._forget_fence
+        participants.damage.on_rolled_back = self._forget_fence
 
     def _forget_fence(self, name: str) -> None:
         for key in [key for key in self._fences if key[0] == name]:
@@ -82,7 +82,7 @@ class Epochs(Checker):
                 )
 
     async def finish(self) -> None:
-        await self.world.becomes(
+        await self.world.wait_until(
             "not all chunk servers have stored the leader's epoch", self._all_obey
         )
 

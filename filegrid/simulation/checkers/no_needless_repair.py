@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 
-class Thrift(Checker):
+class NoNeedlessRepairChecker(Checker):
     """Invariant: no chunk is re-replicated while one of its holders has not reported yet (R18).
 
     Otherwise every new leader would start to copy the chunks that the slowest servers are about to

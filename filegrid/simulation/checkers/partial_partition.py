@@ -18,7 +18,7 @@ PAUSE_SECONDS = 2.5
 """The pause between two writes, long enough for the leader to count two separate reports."""
 
 
-class Apart(Checker):
+class PartialPartitionChecker(Checker):
     """Invariant: a node that cannot reach a chunk server does not make it unavailable to others.
 
     The drill first cuts all links between chunk servers and writes a file. It then cuts one client

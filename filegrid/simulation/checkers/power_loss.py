@@ -10,7 +10,7 @@ AWAY_SECONDS = 1.0
 RESUMES_SECONDS = 5.0
 
 
-class Resumed(Checker):
+class PowerLossChecker(Checker):
     """Invariant: a follower that lost power applies all committed entries soon after it restarts.
 
     This must happen without any new write, because the head may be asked about revocations or

@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING
 
 from filegrid.model import ChunkId
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.disk_contents import named_chunks, where_stored
+from filegrid.simulation.disk_contents import referenced_chunks, replica_holders
 
 if TYPE_CHECKING:
     from filegrid.simulation.participants import Participants
     from filegrid.simulation.world import World
 
 
-class Kept(Checker):
+class ReplicaDurabilityChecker(Checker):
     """Invariant: a referenced chunk loses replicas only through injected faults.
 
     A chunk is published once it is durable on ``min_replicas`` disks (R16). Once it has all its
@@ -28,14 +28,14 @@ class Kept(Checker):
         self._wiped: Counter[ChunkId] = Counter()  # since the chunk was last fully replicated
         self._rotten: Counter[ChunkId] = Counter()  # bit rot may be detected at any time
         self._whole: dict[ChunkId, int] = {}  # the last full replica count
-        participants.damage.tell_wiped = self._wiped.update
-        participants.damage.tell_rotten = self._rotten.update
+        participants.damage.on_wiped = self._wiped.update
+        participants.damage.on_corrupted = self._rotten.update
 
     def probe(self) -> None:
-        named = named_chunks(self.world.grid)
+        named = referenced_chunks(self.world.grid)
         if named is None:
             return
-        there = where_stored(self.world.grid)
+        there = replica_holders(self.world.grid)
         settings = self.world.grid.grid_settings
         # A chunk is published with the grid's replication if that is lower, and its folder policy
         # may ask for more later. The policy client never asks for fewer.

@@ -12,7 +12,7 @@ from filegrid.simulation.checkers.checker import Checker
 from filegrid.simulation.machine.inode import PAGE_BYTES
 
 
-class Enduring(Checker):
+class ResourceExhaustionChecker(Checker):
     """Invariant: a temporary lack of file descriptors neither stops a node nor fails a disk.
 
     A nearly full disk does not stop a head either, as long as its database can still be changed

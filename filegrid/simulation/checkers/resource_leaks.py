@@ -22,7 +22,7 @@ SETTLED_SECONDS = 3.0
 """The time allowed for releasing a client's resources after it has disconnected."""
 
 
-class Bounded(Checker):
+class ResourceLeaksChecker(Checker):
     """Invariant: timers and connections stay bounded, and closed clients leave nothing behind."""
 
     promise = "queues, timers and connections stay bounded, and nothing leaks"
@@ -53,7 +53,7 @@ class Bounded(Checker):
             raise self.broken(f"the closed clients {left} still have connections")
         for machine in self.world.grid.chunk_servers:
             if isinstance(machine.node, ChunkServer):
-                await self.world.becomes(
+                await self.world.wait_until(
                     f"{machine.name} has leaked open files",
                     partial(_has_let_go, machine.node, machine.disk),
                 )

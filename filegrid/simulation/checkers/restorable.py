@@ -27,7 +27,7 @@ _CHUNKS = "SELECT * FROM chunks WHERE content_id IN (SELECT content_id FROM node
 _Known: TypeAlias = list[list[Any]]
 
 
-class Restorable(Checker):
+class RestorableChecker(Checker):
     """Invariant: a grid restored from one head has all files and all unflushed inline data.
 
     The checker copies the leader's disk and corrupts the log in the copy, sparing the entries whose

@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING
 from filegrid.chunk.service import ChunkServer
 from filegrid.errors import DiskFailed
 from filegrid.simulation.checkers.checker import Checker
-from filegrid.simulation.disk_contents import named_chunks, where_stored
+from filegrid.simulation.disk_contents import referenced_chunks, replica_holders
 
 if TYPE_CHECKING:
     from filegrid.model import Chunk, ChunkId
     from filegrid.simulation.participants import Participants
     from filegrid.simulation.world import World
 
-READ_BACK_SECONDS = 30.0
+VERIFICATION_GRACE_SECONDS = 30.0
 """The grace period for corruption. A replica corrupted less than this long before another is pruned
 may have been verified while intact, because a fault can delay both verification and removal.
 """
 
 
-class ReadBack(Checker):
+class SafePruningChecker(Checker):
     """Invariant: removing a surplus replica leaves as many good ones as the file wants (R17).
 
     A corrupt replica may remain in addition to those. The leader neither counts nor verifies a
@@ -37,10 +37,10 @@ class ReadBack(Checker):
         self._probed_at = 0.0
 
     def probe(self) -> None:
-        named, damage = named_chunks(self.world.grid), self.participants.damage
+        named, damage = referenced_chunks(self.world.grid), self.participants.damage
         if named is None:
             return
-        before, self._there = self._there, where_stored(self.world.grid)
+        before, self._there = self._there, replica_holders(self.world.grid)
         before_at, self._probed_at = self._probed_at, self.world.seconds
         wanted_before = self._wanted
         self._wanted = {one.chunk.id: one.scheme.replicas for one in named}
@@ -71,7 +71,7 @@ class ReadBack(Checker):
     def _is_long_corrupt(self, chunk: Chunk, name: str) -> bool:
         """Return whether the replica is corrupt, and was so before any recent verification."""
         damaged_at = self.participants.damage.damaged_at.get((name, chunk.id), math.inf)
-        if damaged_at >= self._probed_at - READ_BACK_SECONDS:
+        if damaged_at >= self._probed_at - VERIFICATION_GRACE_SECONDS:
             return False
         node = self.world.grid.machine(name).node
         if not isinstance(node, ChunkServer):

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 
-class OneLeader(Checker):
+class SingleLeaderChecker(Checker):
     """Invariant: at most one head serves as leader at any instant and in any epoch (R4, R5)."""
 
     promise = "at most one leader serves in an epoch"

@@ -13,7 +13,7 @@ isolation.
 """
 
 
-class Undisturbed(Checker):
+class StableLeadershipChecker(Checker):
     """Invariant: a follower that returns from a partition does not depose the leader (R6)."""
 
     promise = "a head that was cut off disturbs nobody"

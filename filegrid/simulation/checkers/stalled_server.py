@@ -19,7 +19,7 @@ missing, it would take at least five seconds to detect the failure.
 TRIES = 4
 
 
-class Prompt(Checker):
+class StalledServerChecker(Checker):
     """Invariant: reads and small writes stay fast while a chunk server stalls with open
     connections.
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from filegrid.simulation.checkers.checker import Checker
 
 
-class Alike(Checker):
+class StateAgreementChecker(Checker):
     """Invariant: heads that have applied the same log have the same state (R9)."""
 
     promise = "all heads come to the same state by the same log"
 
     async def finish(self) -> None:
-        await self.world.becomes("the heads have not applied the same log", self._caught_up)
+        await self.world.wait_until("the heads have not applied the same log", self._caught_up)
         heads = self.world.running_heads()
         dumps = [list(head._namespace.reads.iterdump()) for head in heads]
         for number, dump in enumerate(dumps):

@@ -19,7 +19,7 @@ MAX_FILES = 5
 ANSWER_SECONDS = 5.0
 
 
-class Ticketed(Checker):
+class TicketEnforcementChecker(Checker):
     """Invariant: once grants exist, chunk servers reject reads with no ticket or another
     client's.
     """
@@ -31,7 +31,7 @@ class Ticketed(Checker):
         if not self.world.scenario.has_guest:
             return
         # Servers enforce tickets only after the first grant, and faults may have delayed that.
-        await self.world.becomes("not all chunk servers require tickets", self._all_closed)
+        await self.world.wait_until("not all chunk servers require tickets", self._all_closed)
         thief = GridClient(*grid.client_runtime("thief"), [*grid.head_addresses])
         known = [one async for one in operator.walk("/") if one.chunk_count]
         for file in known[:MAX_FILES]:

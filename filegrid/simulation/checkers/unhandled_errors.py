@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 @implementer(ILogObserver)
-class Quiet(Checker):
+class UnhandledErrorsChecker(Checker):
     """Invariant: no node logs an internal failure, and no Deferred drops an error."""
 
     promise = "nothing is swallowed: no error is unexpected"

@@ -17,7 +17,11 @@ from filegrid.errors import (
     OutcomeUnknown,
     Unavailable,
 )
-from filegrid.simulation.violation import ERRORS_PROMISE, SERVED_PROMISE, Broken
+from filegrid.simulation.violation import (
+    AVAILABILITY_INVARIANT,
+    ERRORS_INVARIANT,
+    InvariantViolation,
+)
 from filegrid.simulation.world import World
 
 T = TypeVar("T")
@@ -28,13 +32,13 @@ TIMEOUTS_SECONDS = (0.7, 3.0, 10.0)
 unknown.
 """
 
-NOT_DONE = (Unavailable, NoSpace)
+NOT_APPLIED_ERRORS = (Unavailable, NoSpace)
 """Errors that guarantee that a change was not applied and never will be."""
 
-NEED_NO_ROOM = ("remove", "rename")
+ALLOWED_WHEN_FULL = ("remove", "rename")
 """Operations that a full grid must still accept (R22)."""
 
-NEED_HEADS_ALONE = (*NEED_NO_ROOM, "mkdir", "make", "names_in", "list")
+METADATA_OPERATIONS = (*ALLOWED_WHEN_FULL, "mkdir", "make", "names_in", "list")
 MAX_PAUSE_SECONDS = 5.0
 """The longest wait for a metadata operation while a majority of heads is healthy."""
 
@@ -42,7 +46,7 @@ PAUSES_SECONDS = (0.0, 0.1, 0.8, 2.0)
 """Pauses between a client's operations. Four clients together run about five a simulated second."""
 
 
-class Written(NamedTuple):
+class AcknowledgedWrite(NamedTuple):
     """An acknowledged version of a file.
 
     :ivar version: the position of the write in the log.
@@ -71,7 +75,7 @@ class Actor:
         self.operations = self.unknown = self.refused = 0
         self.longest_pause_seconds = 0.0
         self.unheard_at = 0.0
-        self.written: list[Written] = []
+        self.written: list[AcknowledgedWrite] = []
         self._rested_seconds = 0.0
         self._world = world
         self._random = rng = world.rng(name)
@@ -125,7 +129,7 @@ class Actor:
         """Await a write and record its position in the log."""
         began = self._world.seconds
         stat = await writing
-        self.written.append(Written(began, self._world.seconds, stat.version))
+        self.written.append(AcknowledgedWrite(began, self._world.seconds, stat.version))
 
     async def _mkdir(self, path: str) -> object:
         return await self.client.mkdir(path, parents=True)
@@ -139,14 +143,14 @@ class Actor:
         try:
             await change
         except OutcomeUnknown as error:
-            self._judge_pause(what, began, error)
+            self._check_availability(what, began, error)
             self.unknown += 1
             outcome: bool | None = None
-        except NOT_DONE as error:
+        except NOT_APPLIED_ERRORS as error:
             self._refused(what, began, error)
             outcome = False
         except GridError as error:
-            raise self._unfair(what, error) from error
+            raise self._unexpected_error(what, error) from error
         else:
             outcome = True
         word = {True: "done", False: "not done", None: "unknown"}[outcome]
@@ -164,26 +168,28 @@ class Actor:
             self._refused(what, began, error)
             return None
         except GridError as error:
-            raise self._unfair(what, error) from error
+            raise self._unexpected_error(what, error) from error
 
     def _refused(self, what: str, began: float, error: GridError) -> None:
         """Count a refused request, and raise a violation if the grid should have served it."""
-        if isinstance(error, NoSpace) and what.startswith(NEED_NO_ROOM):
-            raise self._unfair(what, error) from error
+        if isinstance(error, NoSpace) and what.startswith(ALLOWED_WHEN_FULL):
+            raise self._unexpected_error(what, error) from error
         if isinstance(error, Unavailable):
-            self._judge_pause(what, began, error)
+            self._check_availability(what, began, error)
         self.refused += 1
 
-    def _judge_pause(self, what: str, began: float, error: GridError) -> None:
+    def _check_availability(self, what: str, began: float, error: GridError) -> None:
         """Raise a violation if a request timed out although a majority of heads was healthy."""
         waited = self._world.seconds - began
-        may_expect = what.startswith(NEED_HEADS_ALONE) and waited > MAX_PAUSE_SECONDS
+        may_expect = what.startswith(METADATA_OPERATIONS) and waited > MAX_PAUSE_SECONDS
         if may_expect and self.unheard_at < began:
             detail = f"{self.name} {what}: after {waited:.1f} s: {error}"
-            raise Broken(SERVED_PROMISE, detail) from error
+            raise InvariantViolation(AVAILABILITY_INVARIANT, detail) from error
 
-    def _unfair(self, what: str, error: GridError) -> Broken:
-        return Broken(ERRORS_PROMISE, f"{self.name} {what}: {type(error).__name__}: {error}")
+    def _unexpected_error(self, what: str, error: GridError) -> InvariantViolation:
+        return InvariantViolation(
+            ERRORS_INVARIANT, f"{self.name} {what}: {type(error).__name__}: {error}"
+        )
 
     def _new_content(self, length: int) -> bytes:
         """Return unique file contents that are slightly longer than `length`."""

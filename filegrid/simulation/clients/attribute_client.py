@@ -11,15 +11,15 @@ from filegrid.client.stat import Stat
 from filegrid.errors import NoSuchPath
 from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import Node, SetAttributes
-from filegrid.simulation.clients.actor import NOT_DONE, Act, Actor
-from filegrid.simulation.violation import ERRORS_PROMISE, KEPT_PROMISE, Broken
+from filegrid.simulation.clients.actor import NOT_APPLIED_ERRORS, Act, Actor
+from filegrid.simulation.violation import DURABILITY_INVARIANT, ERRORS_INVARIANT, InvariantViolation
 from filegrid.simulation.world import World
 
 MAX_FILES = 3
 MAX_BYTES = 3000
 
 
-class Owner(Actor):
+class AttributeClient(Actor):
     """A client that sets and verifies file modes.
 
     :ivar modes: the permission bits of each file, or None if they were never set.
@@ -42,7 +42,7 @@ class Owner(Actor):
 
     async def _change(self) -> None:
         path, mode = self._some_file(), self._random.randrange(0o1000)
-        if not await self._may_say():
+        if not await self._supports_attributes():
             return
         stat = await self._stat(path)
         if stat is None:
@@ -82,20 +82,24 @@ class Owner(Actor):
     async def _look_at(self, path: str) -> bool:
         stat = await self._stat(path)
         if stat is not None and stat.mode != self.modes[path]:
-            raise Broken(KEPT_PROMISE, f"{path} has mode {stat.mode}, not {self.modes[path]}")
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{path} has mode {stat.mode}, not {self.modes[path]}"
+            )
         return stat is not None
 
     async def _stat(self, path: str) -> Stat | None:
         try:
             return await self._ask(f"look at {path}", self.client.stat(path))
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{path} was acknowledged and is gone"
+            ) from None
 
-    async def _may_say(self) -> bool:
+    async def _supports_attributes(self) -> bool:
         """Return whether every head supports file attributes."""
         try:
             return await heads_support(self.client.access.session, Level.ATTRIBUTES)
-        except NOT_DONE:
+        except NOT_APPLIED_ERRORS:
             return False
 
     def _then(self, path: str, mode: int | None, done: bool | None) -> None:
@@ -119,4 +123,6 @@ class Owner(Actor):
     async def check(self) -> None:
         for path in self.modes:
             if not await self._look_at(path):
-                raise Broken(ERRORS_PROMISE, f"cannot stat {path} after all faults were cleared")
+                raise InvariantViolation(
+                    ERRORS_INVARIANT, f"cannot stat {path} after all faults were cleared"
+                )

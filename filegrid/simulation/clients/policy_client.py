@@ -15,14 +15,14 @@ from filegrid.client.grid import GridClient
 from filegrid.client.stat import FolderPolicy, Trashed
 from filegrid.errors import AlreadyExists, GridError, NoSpace, NoSuchPath
 from filegrid.simulation.clients.actor import Act, Actor
-from filegrid.simulation.clients.policy_model import Governed, Thrown
-from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.clients.policy_model import FolderModel, TrashEntryModel
+from filegrid.simulation.faults.disk_faults import DiskFaultInjector
 from filegrid.simulation.violation import (
-    BYTES_PROMISE,
-    ERRORS_PROMISE,
-    KEPT_PROMISE,
-    POLICY_PROMISE,
-    Broken,
+    DURABILITY_INVARIANT,
+    ERRORS_INVARIANT,
+    INTEGRITY_INVARIANT,
+    POLICY_INVARIANT,
+    InvariantViolation,
 )
 from filegrid.simulation.world import World
 
@@ -38,14 +38,16 @@ FASTEST_RATE = 1.05
 """The highest rate of a head's clock, which can shorten a retention period by this factor."""
 
 
-class Steward(Actor):
+class PolicyClient(Actor):
     """A client that works in folders on which an operator sets policies."""
 
-    def __init__(self, world: World, name: str, operator: GridClient, damage: Damage) -> None:
+    def __init__(
+        self, world: World, name: str, operator: GridClient, damage: DiskFaultInjector
+    ) -> None:
         super().__init__(world, name)
         self._operator = operator
         self._damage = damage
-        self._governed: Governed | None = None
+        self._model: FolderModel | None = None
         self._outside: dict[str, bytes] = {}  # restored to paths without a policy
         most = world.scenario.chunk_servers
         # Low replication limits how many disks may be lost, so only some runs use it.
@@ -54,8 +56,8 @@ class Steward(Actor):
         self._replications = [one for one in choices if one is None or one <= most]
 
     def choose(self) -> Act:
-        governed = self._governed
-        if governed is None:
+        model = self._model
+        if model is None:
             return self._begin
         acts = [
             *(self._write, self._write, self._write, self._replace, self._remove, self._remove),
@@ -67,25 +69,25 @@ class Steward(Actor):
     # Changes.
 
     async def _begin(self) -> None:
-        governed = Governed(
+        model = FolderModel(
             path=f"{self.folder}/{self._new_name()}",
             keep_seconds=self._random.choice((SHORT_SECONDS, LONG_SECONDS)),
             quota_files=self._random.randint(2, MAX_QUOTA_FILES),
             quota_bytes=self._random.randint(9500, MAX_QUOTA_BYTES),
             replication=self._random.choice(self._replications),
         )
-        path = governed.path
+        path = model.path
         if not await self._done(f"mkdir {path}", self._mkdir(path)):
             return
         values = {
-            "trash_seconds": governed.keep_seconds,
-            "quota_files": governed.quota_files,
-            "quota_bytes": governed.quota_bytes,
+            "trash_seconds": model.keep_seconds,
+            "quota_files": model.quota_files,
+            "quota_bytes": model.quota_bytes,
         }
-        if governed.replication is not None:
-            values["replication"] = governed.replication
+        if model.replication is not None:
+            values["replication"] = model.replication
         if await self._done(f"policy of {path} {values}", self._order(path, **values)):
-            self._governed = governed
+            self._model = model
 
     def _order(self, path: str, **values: int) -> Coroutine[Deferred[Any], Any, object]:
         return self._operator.set_policy(path, unset=(), **values)
@@ -112,8 +114,8 @@ class Steward(Actor):
             except GridError as error:
                 is_quota = isinstance(error, NoSpace) and "quota" in str(error)
                 if is_quota and not over_quota:
-                    raise Broken(
-                        POLICY_PROMISE, f"{what} was rejected although it fits the quota: {error}"
+                    raise InvariantViolation(
+                        POLICY_INVARIANT, f"{what} was rejected although it fits the quota: {error}"
                     ) from error
                 refused = is_quota or (refusal is not None and isinstance(error, refusal))
                 if not refused:
@@ -123,76 +125,80 @@ class Steward(Actor):
         if refused:
             return False
         if done and (over_quota or refusal):
-            raise Broken(POLICY_PROMISE, f"{what} succeeded but should have been rejected")
+            raise InvariantViolation(
+                POLICY_INVARIANT, f"{what} succeeded but should have been rejected"
+            )
         if done is None:
-            self._governed = None
+            self._model = None
         return bool(done)
 
     async def _write(self) -> None:
-        governed = self._needed()
-        path = f"{governed.path}/{self._new_name()}"
+        model = self._needed()
+        path = f"{model.path}/{self._new_name()}"
         if self._random.random() < 0.3:
-            if len(governed.folders) < MAX_FOLDERS:
+            if len(model.folders) < MAX_FOLDERS:
                 if await self._changed(f"mkdir {path}", self._mkdir(path)):
-                    governed.folders.add(path)
+                    model.folders.add(path)
                 return
-            path = f"{self._random.choice(sorted(governed.folders))}/{self._new_name()}"
-        content = self._content_for(governed)
-        over = governed.is_over(files=1, size=len(content))
+            path = f"{self._random.choice(sorted(model.folders))}/{self._new_name()}"
+        content = self._content_for(model)
+        over = model.is_over(files=1, size=len(content))
         writing = self.client.write_bytes(path, content)
         if await self._changed(f"create {path} {len(content)}", writing, over_quota=over):
-            governed.files[path] = content
+            model.files[path] = content
 
     async def _replace(self) -> None:
-        governed = self._needed()
-        if not governed.files:
+        model = self._needed()
+        if not model.files:
             return
-        path = self._random.choice(list(governed.files))
-        content = self._content_for(governed)
-        old = governed.files[path]
-        over = governed.is_over(files=0, size=len(content) - len(old))
+        path = self._random.choice(list(model.files))
+        content = self._content_for(model)
+        old = model.files[path]
+        over = model.is_over(files=0, size=len(content) - len(old))
         began = self._world.seconds
         writing = self.client.write_bytes(path, content, overwrite=True)
         if await self._changed(f"replace {path} {len(content)}", writing, over_quota=over):
-            self._throw(governed, path, {"": old}, began)
-            governed.files[path] = content
+            self._record_trashed(model, path, {"": old}, began)
+            model.files[path] = content
 
     async def _remove(self) -> None:
-        governed = self._needed()
-        if not governed.files:
+        model = self._needed()
+        if not model.files:
             return
-        path, now = self._random.choice(list(governed.files)), self._random.random() < 0.2
+        path, now = self._random.choice(list(model.files)), self._random.random() < 0.2
         began = self._world.seconds
         what = f"remove {path}{' now' if now else ''}"
         if await self._changed(what, self.client.remove(path, now=now)):
-            content = governed.files.pop(path)
+            content = model.files.pop(path)
             if not now:
-                self._throw(governed, path, {"": content}, began)
+                self._record_trashed(model, path, {"": content}, began)
 
     async def _remove_folder(self) -> None:
         """Remove a subfolder recursively."""
-        governed = self._needed()
-        if not governed.folders:
+        model = self._needed()
+        if not model.folders:
             return
-        path, began = self._random.choice(sorted(governed.folders)), self._world.seconds
+        path, began = self._random.choice(sorted(model.folders)), self._world.seconds
         if await self._changed(f"remove {path}", self.client.remove(path, recursive=True)):
-            governed.folders.discard(path)
-            inside = [one for one in governed.files if one.startswith(f"{path}/")]
-            files = {one[len(path) :]: governed.files.pop(one) for one in inside}
-            self._throw(governed, path, files, began)
+            model.folders.discard(path)
+            inside = [one for one in model.files if one.startswith(f"{path}/")]
+            files = {one[len(path) :]: model.files.pop(one) for one in inside}
+            self._record_trashed(model, path, files, began)
 
-    def _throw(self, governed: Governed, path: str, files: dict[str, bytes], began: float) -> None:
-        kept_until = began + governed.keep_seconds / FASTEST_RATE
-        governed.trash.append(Thrown(path=path, files=files, kept_until=kept_until))
+    def _record_trashed(
+        self, model: FolderModel, path: str, files: dict[str, bytes], began: float
+    ) -> None:
+        kept_until = began + model.keep_seconds / FASTEST_RATE
+        model.trash.append(TrashEntryModel(path=path, files=files, kept_until=kept_until))
 
     async def _restore(self) -> None:
         """Restore a trash entry to its original path or to a path without a policy."""
-        governed = self._needed()
-        listed = await self._look_at_trash(governed)
+        model = self._needed()
+        listed = await self._look_at_trash(model)
         if not listed:
             return
         one = self._random.choice(listed)
-        if one.kind == "file" and governed.steady and self._random.random() < 0.3:
+        if one.kind == "file" and model.steady and self._random.random() < 0.3:
             target = f"{self.folder}/{self._new_name()}"
             taken = await self._restored(one, target)
             if taken is not None:
@@ -200,17 +206,17 @@ class Steward(Actor):
             return
         over = False
         refusal: type[GridError] | None = None
-        if one.path in governed.files or one.path in governed.folders:
+        if one.path in model.files or one.path in model.folders:
             refusal = AlreadyExists
-        elif one.path.rpartition("/")[0] not in (governed.path, *governed.folders):
+        elif one.path.rpartition("/")[0] not in (model.path, *model.folders):
             refusal = NoSuchPath
         else:
-            over = governed.is_over(files=one.files, size=one.bytes)
+            over = model.is_over(files=one.files, size=one.bytes)
         taken = await self._restored(one, one.path, over_quota=over, refusal=refusal)
         if taken is not None:
             if one.kind == "folder":
-                governed.folders.add(one.path)
-            governed.files.update({one.path + below: data for below, data in taken.files.items()})
+                model.folders.add(one.path)
+            model.files.update({one.path + below: data for below, data in taken.files.items()})
 
     async def _restored(
         self,
@@ -219,69 +225,69 @@ class Steward(Actor):
         *,
         over_quota: bool = False,
         refusal: type[GridError] | None = None,
-    ) -> Thrown | None:
+    ) -> TrashEntryModel | None:
         """Restore a trash entry and return its model, or None if it was not restored."""
-        governed = self._needed()
-        thrown = governed.thrown(one)
+        model = self._needed()
+        thrown = model.thrown(one)
         what = f"restore {one.id} to {target}"
         restoring = self.client.restore(one.id, target)
         try:
             done = await self._changed(what, restoring, over_quota=over_quota, refusal=refusal)
-        except Broken as broken:
+        except InvariantViolation as broken:
             if not isinstance(broken.__cause__, NoSuchPath):
                 raise
-            listed = await self._look_at_trash(governed)
+            listed = await self._look_at_trash(model)
             if listed is not None and one.id in [each.id for each in listed]:
                 raise
             return None  # the entry has expired in the meantime
         if not done:
             return None
-        governed.trash.remove(thrown)
+        model.trash.remove(thrown)
         for below, data in thrown.files.items():
             await self._check_file(target + below, data)
         return thrown
 
     async def _empty_trash(self) -> None:
         """Purge one entry from the trash."""
-        governed = self._needed()
-        listed = await self._look_at_trash(governed)
+        model = self._needed()
+        listed = await self._look_at_trash(model)
         if listed:
             one = self._random.choice(listed)
-            thrown = governed.thrown(one)
+            thrown = model.thrown(one)
             emptying = self._operator.empty_trash(one.id)
             if await self._changed(f"empty {one.id} {one.path}", emptying):
                 thrown.kept_until = 0.0
 
     async def _change_quota(self) -> None:
-        governed = self._needed()
+        model = self._needed()
         files = self._random.randint(2, MAX_QUOTA_FILES)
-        order = self._order(governed.path, quota_files=files)
-        if await self._changed(f"quota of {governed.path} {files}", order):
-            governed.quota_files = files
+        order = self._order(model.path, quota_files=files)
+        if await self._changed(f"quota of {model.path} {files}", order):
+            model.quota_files = files
 
     async def _change_replication(self) -> None:
         """Change the replication, at most once per folder so that replica counts stay
         predictable.
         """
-        governed = self._needed()
+        model = self._needed()
         replication = self._random.choice(self._replications)
-        if replication is None or not governed.steady or governed.replication is not None:
+        if replication is None or not model.steady or model.replication is not None:
             return
-        order = self._order(governed.path, replication=replication)
-        governed.steady = False
-        if await self._changed(f"policy of {governed.path} {replication}", order):
-            governed.replication = replication
+        order = self._order(model.path, replication=replication)
+        model.steady = False
+        if await self._changed(f"policy of {model.path} {replication}", order):
+            model.replication = replication
 
     # Verification.
 
-    def _needed(self) -> Governed:
-        assert self._governed is not None
-        return self._governed
+    def _needed(self) -> FolderModel:
+        assert self._model is not None
+        return self._model
 
-    def _content_for(self, governed: Governed) -> bytes:
+    def _content_for(self, model: FolderModel) -> bytes:
         """Return contents whose length is unique among the folder's files and trash."""
-        lengths = {len(data) for one in governed.trash for data in one.files.values()}
-        lengths.update(map(len, governed.files.values()))
+        lengths = {len(data) for one in model.trash for data in one.files.values()}
+        lengths.update(map(len, model.files.values()))
         while True:
             content = self._new_content(self._random.randrange(MAX_BYTES))
             if len(content) not in lengths:
@@ -296,49 +302,53 @@ class Steward(Actor):
 
         :raises InvariantViolation: if the folder differs from the model.
         """
-        governed = self._needed()
+        model = self._needed()
         try:
-            found = await self._ask("walk", self._walk(governed.path))
+            found = await self._ask("walk", self._walk(model.path))
             folders = await self._ask("policies", self.client.policies())
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"an entry in {governed.path} has disappeared") from None
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"an entry in {model.path} has disappeared"
+            ) from None
         if found is None or folders is None:
             return False
-        if found != governed.files.keys() | governed.folders:
-            differ = sorted(found ^ (governed.files.keys() | governed.folders))
-            raise Broken(KEPT_PROMISE, f"the paths {differ} are missing or unexpected")
+        if found != model.files.keys() | model.folders:
+            differ = sorted(found ^ (model.files.keys() | model.folders))
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"the paths {differ} are missing or unexpected"
+            )
         said = {one.path: one for one in folders}
-        self._check_policy(governed, said.get(governed.path))
-        return await self._look_at_trash(governed) is not None
+        self._check_policy(model, said.get(model.path))
+        return await self._look_at_trash(model) is not None
 
     async def _walk(self, path: str) -> set[str]:
         return {stat.path async for stat in self.client.walk(path)}
 
-    def _check_policy(self, governed: Governed, said: FolderPolicy | None) -> None:
+    def _check_policy(self, model: FolderModel, said: FolderPolicy | None) -> None:
         wanted = (
-            *(governed.replication, governed.keep_seconds),
-            *(governed.quota_files, governed.quota_bytes, len(governed.files), governed.size),
+            *(model.replication, model.keep_seconds),
+            *(model.quota_files, model.quota_bytes, len(model.files), model.size),
         )
         found = said and (
             *(said.replication, said.trash_seconds),
             *(said.quota_files, said.quota_bytes, said.used_files, said.used_bytes),
         )
         if found != wanted:
-            raise Broken(
-                POLICY_PROMISE,
-                f"{governed.path} has the policy and usage {found}, expected {wanted}",
+            raise InvariantViolation(
+                POLICY_INVARIANT,
+                f"{model.path} has the policy and usage {found}, expected {wanted}",
             )
 
-    async def _look_at_trash(self, governed: Governed) -> list[Trashed] | None:
+    async def _look_at_trash(self, model: FolderModel) -> list[Trashed] | None:
         """Verify and return the folder's trash entries, or None if the grid did not answer.
 
         :raises InvariantViolation: if an entry is missing or unexpected.
         """
-        listed = await self._ask("list the trash", self._list_trash(governed.path))
+        listed = await self._ask("list the trash", self._list_trash(model.path))
         if listed is None:
             return None
-        there = [governed.thrown(one) for one in listed]
-        left = [one for one in governed.trash if one not in there]
+        there = [model.thrown(one) for one in listed]
+        left = [one for one in model.trash if one not in there]
         lost = [one.path for one in left if self._world.seconds < one.kept_until]
         if lost:
             told = await self._ask("events", self.client.events())
@@ -346,10 +356,10 @@ class Steward(Actor):
                 return None
             has_yielded = any(one["kind"] == "trash_yielded" for one in told["events"])
             if not (has_yielded and self._damage.was_full):
-                raise Broken(
-                    POLICY_PROMISE, f"the trash lost {lost} before the retention period ended"
+                raise InvariantViolation(
+                    POLICY_INVARIANT, f"the trash lost {lost} before the retention period ended"
                 )
-        governed.trash = there
+        model.trash = there
         return listed
 
     async def _list_trash(self, path: str) -> list[Trashed]:
@@ -358,21 +368,23 @@ class Steward(Actor):
     # Final check.
 
     async def check(self) -> None:
-        governed = self._governed
-        if governed is not None and not await self._look():
-            raise Broken(
-                ERRORS_PROMISE, f"cannot inspect {governed.path} after all faults were cleared"
+        model = self._model
+        if model is not None and not await self._look():
+            raise InvariantViolation(
+                ERRORS_INVARIANT, f"cannot inspect {model.path} after all faults were cleared"
             )
-        for path, content in (self._outside | (governed.files if governed else {})).items():
+        for path, content in (self._outside | (model.files if model else {})).items():
             if not await self._check_file(path, content):
-                raise Broken(ERRORS_PROMISE, f"cannot read {path} after all faults were cleared")
-        if governed is None:
+                raise InvariantViolation(
+                    ERRORS_INVARIANT, f"cannot read {path} after all faults were cleared"
+                )
+        if model is None:
             return
-        becomes = self._world.becomes
+        becomes = self._world.wait_until
         await becomes(
             "files do not have the replication of their folder policy", self._are_followed
         )
-        if governed.keep_seconds == SHORT_SECONDS:
+        if model.keep_seconds == SHORT_SECONDS:
             await becomes("the trash still holds expired entries", self._is_trash_empty)
 
     async def _check_file(self, path: str, content: bytes) -> bool:
@@ -383,17 +395,21 @@ class Steward(Actor):
         try:
             found = await self._ask(f"read {path}", self.client.read_bytes(path))
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{path} was acknowledged and is gone"
+            ) from None
         if found not in (None, content):
-            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
+            raise InvariantViolation(
+                INTEGRITY_INVARIANT, f"{path} differs from its acknowledged contents"
+            )
         return found is not None
 
     async def _are_followed(self) -> bool:
         """Return whether every file has the replication that its policy requires."""
         usual = self._world.scenario.replication
         wanted = dict.fromkeys(self._outside, usual)
-        governed = self._needed()
-        wanted |= dict.fromkeys(governed.files, governed.replication or usual)
+        model = self._needed()
+        wanted |= dict.fromkeys(model.files, model.replication or usual)
         return all([await self._replication(path) == each for path, each in wanted.items()])
 
     async def _replication(self, path: str) -> int:

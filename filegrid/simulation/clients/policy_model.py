@@ -5,11 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 
 from filegrid.client.stat import Trashed
-from filegrid.simulation.violation import POLICY_PROMISE, Broken
+from filegrid.simulation.violation import POLICY_INVARIANT, InvariantViolation
 
 
 @dataclass(slots=True, kw_only=True)
-class Thrown:
+class TrashEntryModel:
     """The model of a removed or replaced entry in the trash.
 
     :ivar files: file contents, keyed by path relative to `path`.
@@ -26,7 +26,7 @@ class Thrown:
 
 
 @dataclass(slots=True, kw_only=True)
-class Governed:
+class FolderModel:
     """The expected state of a folder that has a policy.
 
     :ivar files: file contents, keyed by absolute path.
@@ -43,9 +43,9 @@ class Governed:
     steady: bool = True
     files: dict[str, bytes] = field(default_factory=dict)
     folders: set[str] = field(default_factory=set)
-    trash: list[Thrown] = field(default_factory=list)
+    trash: list[TrashEntryModel] = field(default_factory=list)
 
-    def thrown(self, listed: Trashed) -> Thrown:
+    def thrown(self, listed: Trashed) -> TrashEntryModel:
         """Return the model of a listed trash entry. The match is always unique.
 
         :raises InvariantViolation: if the client never trashed such an entry.
@@ -53,7 +53,9 @@ class Governed:
         for one in self.trash:
             if one.is_shown_as(listed):
                 return one
-        raise Broken(POLICY_PROMISE, f"the trash lists {listed}, which was never removed")
+        raise InvariantViolation(
+            POLICY_INVARIANT, f"the trash lists {listed}, which was never removed"
+        )
 
     @property
     def size(self) -> int:

@@ -18,23 +18,28 @@ from filegrid.client.grid import GridClient
 from filegrid.errors import NoSuchPath, NotPermitted
 from filegrid.model import Right
 from filegrid.simulation.clients.actor import Act, Actor
-from filegrid.simulation.clients.workload import User
-from filegrid.simulation.violation import BYTES_PROMISE, KEPT_PROMISE, RIGHTS_PROMISE, Broken
+from filegrid.simulation.clients.workload import WorkloadClient
+from filegrid.simulation.violation import (
+    DURABILITY_INVARIANT,
+    INTEGRITY_INVARIANT,
+    PERMISSIONS_INVARIANT,
+    InvariantViolation,
+)
 from filegrid.simulation.world import World
 
 T = TypeVar("T")
 
 ROOMS = "/rooms"
-MAX_ROOMS = 3
+MAX_FOLDERS = 3
 MAX_BYTES = 9000
 ACTS = 5
 
-CHECKING = ("neighbour", "latecomer")
+DRILL_CLIENTS = ("neighbour", "latecomer")
 """The names of the clients that the drills create at the end of a run."""
 
 
 @dataclass(slots=True, kw_only=True)
-class Room:
+class GrantedFolder:
     """A folder and the restricted client's permission on it.
 
     :ivar files: the contents of the files that are known to exist, keyed by path.
@@ -45,7 +50,7 @@ class Room:
     files: dict[str, bytes] = field(default_factory=dict)
 
 
-class Guest(Actor):
+class RestrictedClient(Actor):
     """A client whose grants an operator keeps changing."""
 
     def __init__(
@@ -54,29 +59,36 @@ class Guest(Actor):
         super().__init__(world, name)
         self._operator = operator
         self._others = others
-        self._rooms: list[Room] = []
+        self._rooms: list[GrantedFolder] = []
         self._may_see_more = False  # an abandoned folder may still be readable
 
     async def prepare(self) -> None:
         """Create grants, so that only the known clients have access to the grid."""
         operator = self._operator
-        for name in [*(one.name for one in self._others), *CHECKING]:
+        for name in [*(one.name for one in self._others), *DRILL_CLIENTS]:
             await operator.grant(name, "manage", "/")
         for path in (ROOMS, self.folder):
             await operator.mkdir(path)
         await operator.grant(self.name, "change", self.folder)
 
     def choose(self) -> Act:
-        return self._open_room if len(self._rooms) < MAX_ROOMS else self._act
+        return self._open_room if len(self._rooms) < MAX_FOLDERS else self._act
 
     async def _act(self) -> None:
         """Run several operations in a row, so that each grant is exercised well."""
         acts: list[Act] = [
             *(self._grant, self._grant, self._write, self._write, self._write, self._replace),
-            *(self._remove, self._rename, self._read, self._read, self._list, self._pry),
+            *(
+                self._remove,
+                self._rename,
+                self._read,
+                self._read,
+                self._list,
+                self._try_forbidden_read,
+            ),
         ]
         for act in self._random.choices(acts, k=ACTS):
-            if len(self._rooms) == MAX_ROOMS:
+            if len(self._rooms) == MAX_FOLDERS:
                 await act()
 
     # The operator's actions.
@@ -86,7 +98,7 @@ class Guest(Actor):
         path = f"{ROOMS}/{self._count}"
         making = self._operator.mkdir(path, parents=True)
         if await self._done(f"make {path}", making):
-            self._rooms.append(Room(path=path))
+            self._rooms.append(GrantedFolder(path=path))
 
     async def _grant(self) -> None:
         room, right = self._random.choice(self._rooms), self._random.choice(list(Right))
@@ -152,13 +164,17 @@ class Guest(Actor):
         if path:
             await self._read_file(room, path)
 
-    async def _read_file(self, room: Room, path: str) -> None:
+    async def _read_file(self, room: GrantedFolder, path: str) -> None:
         try:
             data = await self._sees(path, self.client.read_bytes(path), room.right >= Right.READ)
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{path} was acknowledged and is gone"
+            ) from None
         if data is not None and data != room.files[path]:
-            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
+            raise InvariantViolation(
+                INTEGRITY_INVARIANT, f"{path} differs from its acknowledged contents"
+            )
 
     async def _list(self) -> None:
         """Verify that a listing shows only readable folders, and is denied if there are none."""
@@ -169,8 +185,8 @@ class Guest(Actor):
         for room in self._rooms if listed is not None else ():
             assert listed is not None
             if (room.path in listed) is not (room.right >= Right.READ):
-                raise Broken(
-                    RIGHTS_PROMISE,
+                raise InvariantViolation(
+                    PERMISSIONS_INVARIANT,
                     f"the permission on {room.path} is {room.right}, but the listing shows "
                     f"{listed}",
                 )
@@ -178,16 +194,16 @@ class Guest(Actor):
     async def _names(self, path: str) -> set[str]:
         return {stat.path async for stat in self.client.listdir(path)}
 
-    async def _pry(self) -> None:
+    async def _try_forbidden_read(self) -> None:
         """Try to read other clients' files, which must be denied."""
-        others = [one for one in self._others if isinstance(one, User)]
+        others = [one for one in self._others if isinstance(one, WorkloadClient)]
         paths = [path for one in others for path in (one.folder, *one.contents)]
         path = self._random.choice([*paths, "/", "/nothing"])
         if path != "/":  # the root is visible because it contains the client's folder
             await self._sees(path, self.client.stat(path), False)
             await self._sees(path, self.client.read_bytes(path), False)
 
-    def _some_file(self) -> tuple[Room, str]:
+    def _some_file(self) -> tuple[GrantedFolder, str]:
         room = self._random.choice(self._rooms)
         return room, self._random.choice([*room.files] or [""])
 
@@ -206,13 +222,15 @@ class Guest(Actor):
                 await change
             except NotPermitted as error:
                 if may:
-                    raise Broken(RIGHTS_PROMISE, f"{self.name} {what}: {error}") from error
+                    raise InvariantViolation(
+                        PERMISSIONS_INVARIANT, f"{self.name} {what}: {error}"
+                    ) from error
                 refused = True
 
         done = await self._done(what, watched())
         if done and not refused and not may:
-            raise Broken(
-                RIGHTS_PROMISE, f"{self.name} {what} succeeded but should have been denied"
+            raise InvariantViolation(
+                PERMISSIONS_INVARIANT, f"{self.name} {what} succeeded but should have been denied"
             )
         return done and not refused
 
@@ -229,11 +247,13 @@ class Guest(Actor):
 
         answer, refusal = await self._ask(f"look at {path}", watched()) or (None, None)
         if may and refusal is not None:
-            raise Broken(
-                RIGHTS_PROMISE, f"{self.name} was wrongly denied access to {path}: {refusal}"
+            raise InvariantViolation(
+                PERMISSIONS_INVARIANT, f"{self.name} was wrongly denied access to {path}: {refusal}"
             ) from refusal
         if answer is not None and not may:
-            raise Broken(RIGHTS_PROMISE, f"{self.name} accessed {path} without permission")
+            raise InvariantViolation(
+                PERMISSIONS_INVARIANT, f"{self.name} accessed {path} without permission"
+            )
         return answer
 
     # Final check.

@@ -13,9 +13,9 @@ from twisted.internet.defer import Deferred
 
 from filegrid.errors import AlreadyExists, ContentCollected, NoSuchPath, VersionConflict
 from filegrid.simulation.clients.edits import Edit, edit
-from filegrid.simulation.clients.shared_folders import Neighbour, Trees
+from filegrid.simulation.clients.shared_folders import SharedFolderClient, SharedTrees
 from filegrid.simulation.linearizability import UNKNOWN, Kind, Operation
-from filegrid.simulation.violation import Broken
+from filegrid.simulation.violation import InvariantViolation
 from filegrid.simulation.world import World
 
 SHARED_FILES = 3
@@ -24,7 +24,7 @@ MAX_SHARED_OPERATIONS = 40
 check.
 """
 
-OVERTAKEN = (VersionConflict, AlreadyExists, ContentCollected)
+CONFLICT_ERRORS = (VersionConflict, AlreadyExists, ContentCollected)
 """The errors with which an append or edit fails if another client changed the file first."""
 
 HELD_SECONDS = (0.05, 0.5, 3.0)
@@ -36,7 +36,7 @@ def parts(value: str) -> list[str]:
     return [f"{part};" for part in value.split(";")[:-1]]
 
 
-class Shared:
+class SharedFiles:
     """The histories of the files that all clients change.
 
     :ivar histories: the operations on each file, keyed by path.
@@ -57,10 +57,10 @@ class Shared:
         return path
 
 
-class Sharer(Neighbour):
+class SharedFileClient(SharedFolderClient):
     """A client that operates on the shared files."""
 
-    def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
+    def __init__(self, world: World, name: str, shared: SharedFiles, trees: SharedTrees) -> None:
         super().__init__(world, name, trees)
         self._shared = shared
 
@@ -76,8 +76,8 @@ class Sharer(Neighbour):
         appending = self._note_version(self.client.append(path, value.encode()))
         try:
             await self._shared_change(path, f"append {path} {value}", Kind.APPEND, appending, value)
-        except Broken as broken:
-            if not isinstance(broken.__cause__, OVERTAKEN):
+        except InvariantViolation as broken:
+            if not isinstance(broken.__cause__, CONFLICT_ERRORS):
                 raise
 
     async def _shared_edit(self) -> None:
@@ -95,8 +95,8 @@ class Sharer(Neighbour):
         try:
             editing = self._note_version(edit(self.client, path, put_in))
             done = await self._done(f"edit {path} {value}", editing)
-        except Broken as broken:
-            if not isinstance(broken.__cause__, (*OVERTAKEN, NoSuchPath)):
+        except InvariantViolation as broken:
+            if not isinstance(broken.__cause__, (*CONFLICT_ERRORS, NoSuchPath)):
                 raise
             return
         if done is not False:
@@ -110,7 +110,7 @@ class Sharer(Neighbour):
         try:
             removing = self.client.remove(path)
             await self._shared_change(path, f"remove {path}", Kind.WRITE, removing, None)
-        except Broken as broken:
+        except InvariantViolation as broken:
             if not isinstance(broken.__cause__, NoSuchPath):
                 raise
             self._record(path, began, kind=Kind.READ, value=None)

@@ -21,10 +21,10 @@ from filegrid.errors import (
     OutcomeUnknown,
 )
 from filegrid.levels import Level
-from filegrid.simulation.clients.actor import NOT_DONE, Actor
-from filegrid.simulation.clients.tree_model import Names
+from filegrid.simulation.clients.actor import NOT_APPLIED_ERRORS, Actor
+from filegrid.simulation.clients.tree_model import PathComponents
 from filegrid.simulation.linearizability import UNKNOWN, Call
-from filegrid.simulation.violation import ERRORS_PROMISE, Broken
+from filegrid.simulation.violation import ERRORS_INVARIANT, InvariantViolation
 from filegrid.simulation.world import World
 
 MAX_CALLS = 40
@@ -39,7 +39,7 @@ REFUSALS = (AlreadyExists, FolderNotEmpty, InvalidRequest, IsAFolder, NoSuchPath
 """The errors that other clients' changes can legitimately cause."""
 
 
-class Trees:
+class SharedTrees:
     """The histories of the top-level folders that all clients change."""
 
     def __init__(self) -> None:
@@ -62,14 +62,14 @@ class Trees:
         return top
 
 
-class Neighbour(Actor):
+class SharedFolderClient(Actor):
     """A client that operates on the shared folders."""
 
-    def __init__(self, world: World, name: str, trees: Trees) -> None:
+    def __init__(self, world: World, name: str, trees: SharedTrees) -> None:
         super().__init__(world, name)
         self._trees = trees
 
-    async def _among_neighbours(self) -> None:
+    async def _use_shared_tree(self) -> None:
         for _ in range(self._random.choice(BURSTS)):
             await self._act(self._trees.now())
 
@@ -105,10 +105,10 @@ class Neighbour(Actor):
         """Return whether all heads support atomic copies. Until then a copy reads and rewrites."""
         try:
             return await heads_support(self.client.access.session, Level.RIGHTS)
-        except NOT_DONE:
+        except NOT_APPLIED_ERRORS:
             return False
 
-    def _some_path(self, top: str) -> Names:
+    def _some_path(self, top: str) -> PathComponents:
         """Return a random path in a small tree. The top-level folder itself is never chosen."""
         return top, *self._random.choices("ab", k=self._random.choice((1, 1, 2, 3)))
 
@@ -127,15 +127,15 @@ class Neighbour(Actor):
         try:
             answer = await work
         except OutcomeUnknown as error:
-            self._judge_pause(verb, began, error)
+            self._check_availability(verb, began, error)
             self.unknown += 1
-        except (*NOT_DONE, ContentCollected) as error:
+        except (*NOT_APPLIED_ERRORS, ContentCollected) as error:
             self._refused(verb, began, error)
             return None
         except REFUSALS as error:
             outcome, ended = type(error), self._world.seconds
         except GridError as error:
-            raise self._unfair(f"{verb} {arguments}", error) from error
+            raise self._unexpected_error(f"{verb} {arguments}", error) from error
         else:
             ended = self._world.seconds
             outcome = answer if verb in ("read", "names_in") else None
@@ -154,16 +154,16 @@ class Neighbour(Actor):
     async def check(self) -> None:
         """List the final contents of the shared trees, so that they are part of the history."""
         for top in self._trees.to_look_through():
-            folders: list[Names] = [(top,)]
+            folders: list[PathComponents] = [(top,)]
             while folders:
                 folder = folders.pop()
                 call = await self._call("names_in", (folder,), self._names_in(_text(folder)))
                 if call is None:
                     what = f"cannot list {_text(folder)} after all faults were cleared"
-                    raise Broken(ERRORS_PROMISE, what)
+                    raise InvariantViolation(ERRORS_INVARIANT, what)
                 if isinstance(call.outcome, tuple):  # otherwise it is a file
                     folders += [(*folder, name) for name in call.outcome]
 
 
-def _text(path: Names) -> str:
+def _text(path: PathComponents) -> str:
     return "/" + "/".join(path)

@@ -17,29 +17,29 @@ from filegrid.errors import (
     NotAFolder,
 )
 
-Names: TypeAlias = tuple[str, ...]
+PathComponents: TypeAlias = tuple[str, ...]
 """A path as a tuple of components. The root is the empty tuple."""
 
 V = TypeVar("V")
 
 
-class Tree(Generic[V]):
+class TreeModel(Generic[V]):
     """An in-memory tree of files and folders.
 
     :ivar nodes: the contents of each file, or None for a folder, keyed by path.
     """
 
-    def __init__(self, nodes: Iterable[tuple[Names, V | None]] = (((), None),)) -> None:
+    def __init__(self, nodes: Iterable[tuple[PathComponents, V | None]] = (((), None),)) -> None:
         self.nodes = dict(nodes)
 
-    def throw_away(self, path: Names) -> None:
+    def throw_away(self, path: PathComponents) -> None:
         """Remove a path and all its descendants."""
         for one in self.below(path):
             del self.nodes[one]
 
     # Client operations.
 
-    def make(self, path: Names, parents: bool) -> None:
+    def make(self, path: PathComponents, parents: bool) -> None:
         for depth in range(1, len(path)):
             if self.nodes.get(path[:depth]) is not None:
                 raise NotAFolder("")
@@ -50,7 +50,7 @@ class Tree(Generic[V]):
         for depth in range(1, len(path) + 1):
             self.nodes.setdefault(path[:depth], None)
 
-    def write(self, path: Names, content: V, replace: bool) -> None:
+    def write(self, path: PathComponents, content: V, replace: bool) -> None:
         self.need_folder(path[:-1])
         if path in self.nodes:
             if self.nodes[path] is None:
@@ -60,16 +60,16 @@ class Tree(Generic[V]):
             self.throw_away(path)
         self.nodes[path] = content
 
-    def copy(self, source: Names, target: Names, replace: bool) -> None:
+    def copy(self, source: PathComponents, target: PathComponents, replace: bool) -> None:
         self.write(target, self.read(source), replace)
 
-    def remove(self, path: Names, recursive: bool) -> None:
+    def remove(self, path: PathComponents, recursive: bool) -> None:
         self.need(path)
         if len(self.below(path)) > 1 and not recursive:
             raise FolderNotEmpty("")
         self.throw_away(path)
 
-    def rename(self, source: Names, target: Names, replace: bool) -> None:
+    def rename(self, source: PathComponents, target: PathComponents, replace: bool) -> None:
         self.need(source)
         if source == target:
             return
@@ -90,31 +90,31 @@ class Tree(Generic[V]):
         for one in self.below(source):
             self.nodes[target + one[len(source) :]] = self.nodes.pop(one)
 
-    def read(self, path: Names) -> V:
+    def read(self, path: PathComponents) -> V:
         self.need(path)
         content = self.nodes[path]
         if content is None:
             raise IsAFolder("")
         return content
 
-    def names_in(self, path: Names) -> tuple[str, ...]:
+    def names_in(self, path: PathComponents) -> tuple[str, ...]:
         self.need_folder(path)
         return tuple(sorted(one[-1] for one in self.nodes if one and one[:-1] == path))
 
     # Helpers.
 
-    def need_folder(self, path: Names) -> None:
+    def need_folder(self, path: PathComponents) -> None:
         for depth in range(len(path) + 1):
             if path[:depth] not in self.nodes:
                 raise NoSuchPath("")
             if self.nodes[path[:depth]] is not None:
                 raise NotAFolder("")
 
-    def need(self, path: Names) -> None:
+    def need(self, path: PathComponents) -> None:
         self.need_folder(path[:-1])
         if path not in self.nodes:
             raise NoSuchPath("")
 
-    def below(self, path: Names) -> list[Names]:
+    def below(self, path: PathComponents) -> list[PathComponents]:
         """Return the path and all its descendants."""
         return [one for one in self.nodes if one[: len(path)] == path]

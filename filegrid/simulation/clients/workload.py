@@ -8,9 +8,14 @@ from __future__ import annotations
 from filegrid.errors import NoSuchPath
 from filegrid.simulation.clients.actor import Act
 from filegrid.simulation.clients.edits import Edit, edit, edited
-from filegrid.simulation.clients.shared_files import Shared, Sharer
-from filegrid.simulation.clients.shared_folders import Trees
-from filegrid.simulation.violation import BYTES_PROMISE, ERRORS_PROMISE, KEPT_PROMISE, Broken
+from filegrid.simulation.clients.shared_files import SharedFileClient, SharedFiles
+from filegrid.simulation.clients.shared_folders import SharedTrees
+from filegrid.simulation.violation import (
+    DURABILITY_INVARIANT,
+    ERRORS_INVARIANT,
+    INTEGRITY_INVARIANT,
+    InvariantViolation,
+)
 from filegrid.simulation.world import World
 
 MAX_FILES = 30
@@ -32,7 +37,7 @@ MAX_JOINED_BYTES = 1_000_000
 """The size limit for concatenated files, which may themselves be concatenated again."""
 
 
-class User(Sharer):
+class WorkloadClient(SharedFileClient):
     """A client that works on private files as well as on the shared files and folders.
 
     :ivar contents: the possible contents of each private file, or None for a folder.
@@ -40,7 +45,7 @@ class User(Sharer):
     :ivar maybe: paths whose existence is unknown.
     """
 
-    def __init__(self, world: World, name: str, shared: Shared, trees: Trees) -> None:
+    def __init__(self, world: World, name: str, shared: SharedFiles, trees: SharedTrees) -> None:
         super().__init__(world, name, shared, trees)
         self.contents: dict[str, set[bytes] | None] = {}
         self.absent: set[str] = set()
@@ -50,7 +55,7 @@ class User(Sharer):
             *(self._append, self._read, self._read, self._list),
             *(self._shared_write, self._shared_write, self._shared_read, self._shared_read),
             *(self._shared_append, self._shared_hold, self._shared_remove),
-            *(self._among_neighbours, self._among_neighbours, self._among_neighbours),
+            *(self._use_shared_tree, self._use_shared_tree, self._use_shared_tree),
         ]
         if world.scenario.has_copies:
             self._acts += [self._copy, self._join]
@@ -220,12 +225,16 @@ class User(Sharer):
         try:
             data = await self._ask(f"read {path}", self.client.read_bytes(path, offset, length))
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"{path} was acknowledged and is gone") from None
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{path} was acknowledged and is gone"
+            ) from None
         if data is None:
             return False
         end = None if length is None else offset + length
         if data not in [one[offset:end] for one in contents]:
-            raise Broken(BYTES_PROMISE, f"{path} differs from its acknowledged contents")
+            raise InvariantViolation(
+                INTEGRITY_INVARIANT, f"{path} differs from its acknowledged contents"
+            )
         return True
 
     async def _list(self) -> None:
@@ -235,18 +244,22 @@ class User(Sharer):
         try:
             listed = await self._ask("list", self._names())
         except NoSuchPath:
-            raise Broken(KEPT_PROMISE, f"{self.folder} is gone") from None
+            raise InvariantViolation(DURABILITY_INVARIANT, f"{self.folder} is gone") from None
         if listed is None:
             return False
         if missing := self.contents.keys() - listed:
-            raise Broken(KEPT_PROMISE, f"{sorted(missing)} were acknowledged but are missing")
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{sorted(missing)} were acknowledged but are missing"
+            )
         if back := listed & (self.absent - self.maybe):
-            raise Broken(
-                KEPT_PROMISE,
+            raise InvariantViolation(
+                DURABILITY_INVARIANT,
                 f"{sorted(back)} exist although they were removed or their creation failed",
             )
         if strange := listed - self.contents.keys() - self.maybe:
-            raise Broken(KEPT_PROMISE, f"{sorted(strange)} exist but were never created")
+            raise InvariantViolation(
+                DURABILITY_INVARIANT, f"{sorted(strange)} exist but were never created"
+            )
         return True
 
     async def _names(self) -> set[str]:
@@ -260,8 +273,12 @@ class User(Sharer):
         :raises InvariantViolation: if they are not, or if the grid does not answer.
         """
         if self.contents and not await self._list_folder():
-            raise Broken(ERRORS_PROMISE, f"cannot list {self.folder} after all faults were cleared")
+            raise InvariantViolation(
+                ERRORS_INVARIANT, f"cannot list {self.folder} after all faults were cleared"
+            )
         for path, contents in self.contents.items():
             if contents is not None and not await self._read_file(path, whole=True):
-                raise Broken(ERRORS_PROMISE, f"cannot read {path} after all faults were cleared")
+                raise InvariantViolation(
+                    ERRORS_INVARIANT, f"cannot read {path} after all faults were cleared"
+                )
         await super().check()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from filegrid.errors import GridError, UnsupportedVersion
-from filegrid.simulation.faults.scenario import Strike, pick
+from filegrid.simulation.faults.scenario import ScheduledFault, pick
 from filegrid.simulation.grid import Machine
 from filegrid.simulation.world import World
 
@@ -27,27 +27,27 @@ class FaultControl:
         """Suppress all new faults for `seconds`."""
         self._spared_until = self._grid.clock.seconds() + seconds
 
-    def may_strike(self) -> bool:
+    def may_inject(self) -> bool:
         """Return whether the fault phase is still running and faults are not suppressed."""
         return not self._world.calm and self._grid.clock.seconds() >= self._spared_until
 
-    def head(self, strike: Strike) -> Machine | None:
+    def head(self, strike: ScheduledFault) -> Machine | None:
         """Choose the head that a fault hits, with a bias towards the leader."""
         leader = self._grid.leader()
         if leader is not None and strike.whom < 0.5:
             return leader
         return pick(self._grid.heads, 2 * strike.whom % 1)
 
-    def chunk_server(self, strike: Strike) -> Machine | None:
+    def chunk_server(self, strike: ScheduledFault) -> Machine | None:
         down = [one for one in self._grid.chunk_servers if one.node is None]
         if len(down) >= MAX_CHUNK_SERVERS_DOWN:
             return None
         return pick(self._grid.chunk_servers, strike.whom)
 
-    def health_node(self, strike: Strike) -> Machine | None:
+    def health_node(self, strike: ScheduledFault) -> Machine | None:
         return pick(self._grid.health_nodes, strike.whom)
 
-    def restart_later(self, strike: Strike, machine: Machine) -> None:
+    def restart_later(self, strike: ScheduledFault, machine: Machine) -> None:
         self.later(strike, lambda: self.restart(machine))
 
     def restart(self, machine: Machine) -> None:
@@ -63,7 +63,7 @@ class FaultControl:
                     machine.is_first_release = False  # a downgrade is no longer possible
                     self.restart(machine)
 
-    def later(self, strike: Strike, work: Callable[[], object]) -> None:
+    def later(self, strike: ScheduledFault, work: Callable[[], object]) -> None:
         def unless_healed() -> None:
             if not self._world.calm:
                 work()

@@ -15,13 +15,13 @@ from filegrid.head.log.rollback import DiskProgress
 from filegrid.head.service import Head
 from filegrid.model import Chunk, ChunkId
 from filegrid.simulation.disk_contents import (
-    asked_of_leader,
-    named_chunks,
+    query_leader,
+    referenced_chunks,
+    replica_holders,
     stored_chunks,
-    where_stored,
 )
 from filegrid.simulation.faults.control import FaultControl
-from filegrid.simulation.faults.scenario import Strike, pick
+from filegrid.simulation.faults.scenario import ScheduledFault, pick
 from filegrid.simulation.grid import Machine, SimulatedGrid
 from filegrid.simulation.machine.disk import LITTLE_BYTES
 from filegrid.simulation.machine.inode import Folder
@@ -31,11 +31,11 @@ from filegrid.storage.data_folder import NODE_FILE
 FULL_BYTES = 260 * 1024 * 1024
 """The capacity of a disk that holds little more than the reserve."""
 
-MEETING_SECONDS = 3.0
+ROLLBACK_DETECTION_SECONDS = 3.0
 """The time within which a restarted head contacts all heads that are readily reachable."""
 
 
-class Damage:
+class DiskFaultInjector:
     """The injector of disk faults. Each fault function returns whether it had any effect.
 
     :ivar tell_wiped: called with the chunks of a disk that is wiped.
@@ -56,10 +56,10 @@ class Damage:
         self.emptied_at: dict[str, float] = {}
         self.outdated: dict[Member, float] = {}
         self.was_full = False
-        self.tell_wiped: Callable[[Iterable[ChunkId]], None] = lambda _: None
-        self.tell_rotten: Callable[[Iterable[ChunkId]], None] = lambda _: None
-        self.tell_gone_back: Callable[[str], None] = lambda _: None
-        self.kinds: dict[str, Callable[[Strike], bool]] = {
+        self.on_wiped: Callable[[Iterable[ChunkId]], None] = lambda _: None
+        self.on_corrupted: Callable[[Iterable[ChunkId]], None] = lambda _: None
+        self.on_rolled_back: Callable[[str], None] = lambda _: None
+        self.kinds: dict[str, Callable[[ScheduledFault], bool]] = {
             "break-head-disk": lambda one: self._break_disk(one, control.head(one)),
             "hang-head-disk": lambda one: self._hang_disk(one, control.head(one)),
             "wipe-head": self._wipe_head,
@@ -82,7 +82,7 @@ class Damage:
             "starve-chunk": lambda one: self._starve(one, control.chunk_server(one)),
         }
 
-    def _break_disk(self, strike: Strike, machine: Machine | None) -> bool:
+    def _break_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
         """Make the next few syncs of a disk fail.
 
         Sometimes the power also fails after the node has restarted, so data that it considered
@@ -105,7 +105,7 @@ class Damage:
                 self._control.later(strike, lose_power)
 
         def lose_power() -> None:
-            if machine.node is not None and self._control.may_strike():
+            if machine.node is not None and self._control.may_inject():
                 self._world.note(f"{machine.name} loses power after its disk failed")
                 machine.crash()
                 self._control.restart_later(strike, machine)
@@ -113,7 +113,7 @@ class Damage:
         self._control.later(strike, mend)
         return self._world.note(f"break the disk of {machine.name}")
 
-    def _hang_disk(self, strike: Strike, machine: Machine | None) -> bool:
+    def _hang_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
         if machine is None or machine.node is None:
             return False
         machine.hang_disk()
@@ -126,7 +126,7 @@ class Damage:
         self._control.later(strike, mend)
         return self._world.note(f"hang the disk of {machine.name}")
 
-    def _slow_disk(self, strike: Strike, machine: Machine | None) -> bool:
+    def _slow_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
         if machine is None:
             return False
         machine.work_seconds = (0.02, 0.1, 0.4)[int(strike.amount * 3)]
@@ -137,7 +137,7 @@ class Damage:
         self._control.later(strike, mend)
         return self._world.note(f"slow down the disk of {machine.name}")
 
-    def _starve(self, strike: Strike, machine: Machine | None) -> bool:
+    def _starve(self, strike: ScheduledFault, machine: Machine | None) -> bool:
         """Exhaust the machine's file descriptors, as other programs might."""
         if machine is None or machine.node is None:
             return False
@@ -149,18 +149,18 @@ class Damage:
         self._control.later(strike, mend)
         return self._world.note(f"{machine.name} can open no file")
 
-    def _fill_disk(self, strike: Strike) -> bool:
+    def _fill_disk(self, strike: ScheduledFault) -> bool:
         machine = self._control.chunk_server(strike)
         if machine is None:
             return False
         self.was_full = True
         return self._fill(strike, [machine], FULL_BYTES)
 
-    def _fill_heads(self, strike: Strike) -> bool:
+    def _fill_heads(self, strike: ScheduledFault) -> bool:
         """Fill the heads' disks so that creations are rejected but removals still succeed (R22)."""
         return self._fill(strike, [*self._grid.heads], disk_space.RESERVE_BYTES // 2)
 
-    def _full_head(self, strike: Strike) -> bool:
+    def _full_head(self, strike: ScheduledFault) -> bool:
         """Leave a head almost no disk space.
 
         The head exits if its log cannot grow, and restarts once space is available.
@@ -172,16 +172,18 @@ class Damage:
         machine.disk.capacity_bytes -= free_bytes - int(strike.amount * LITTLE_BYTES)
 
         def mend() -> None:
-            self._world.furnish(machine)
+            self._world.reset_capacity(machine)
             self._control.restart(machine)
 
         self._control.later(strike, mend)
         return self._world.note(f"leave {machine.disk.space('/')[1]} bytes to {machine.name}")
 
-    def _fill(self, strike: Strike, machines: Sequence[Machine], capacity_bytes: int) -> bool:
+    def _fill(
+        self, strike: ScheduledFault, machines: Sequence[Machine], capacity_bytes: int
+    ) -> bool:
         def mend() -> None:
             for machine in machines:
-                self._world.furnish(machine)
+                self._world.reset_capacity(machine)
 
         for machine in machines:
             machine.disk.capacity_bytes = capacity_bytes
@@ -189,7 +191,7 @@ class Damage:
         names = ", ".join(machine.name for machine in machines)
         return self._world.note(f"fill the disk of {names}")
 
-    def _wipe_head(self, strike: Strike) -> bool:
+    def _wipe_head(self, strike: ScheduledFault) -> bool:
         """Wipe a head's disk if all heads are voters and a majority keeps its disks (R3)."""
         machine, heads = self._control.head(strike), len(self._grid.heads)
         if machine is None or not self._world.all_heads_vote() or 2 * (heads - 1) <= heads:
@@ -200,7 +202,7 @@ class Damage:
         self._control.restart_later(strike, machine)
         return True
 
-    def _old_head(self, strike: Strike) -> bool:
+    def _old_head(self, strike: ScheduledFault) -> bool:
         """Roll a head back to a disk snapshot, which the other heads must detect.
 
         The other heads remember its progress only while they run. The rollback therefore happens
@@ -208,13 +210,13 @@ class Damage:
         it. Anything more would be a simultaneous failure of several heads (R3).
         """
         machine = self._control.head(strike)
-        if machine is None or not self._can_go_back(machine):
+        if machine is None or not self._can_roll_back(machine):
             return False
         image = machine.disk.image()
-        self._control.later(strike, lambda: self._go_back(machine, image))
+        self._control.later(strike, lambda: self._roll_back(machine, image))
         return self._world.note(f"take a snapshot of {machine.name}")
 
-    def _can_go_back(self, machine: Machine) -> bool:
+    def _can_roll_back(self, machine: Machine) -> bool:
         """Return whether all heads are healthy, connected voters and one knows this disk's
         progress.
         """
@@ -238,19 +240,19 @@ class Damage:
         here = DiskProgress(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)
         return all(here.holds(told) for told in self._told_by(node))
 
-    def _go_back(self, machine: Machine, image: Folder) -> None:
-        if not self._control.may_strike() or not self._can_go_back(machine):
+    def _roll_back(self, machine: Machine, image: Folder) -> None:
+        if not self._control.may_inject() or not self._can_roll_back(machine):
             return
         self._world.note(f"{machine.name} goes back to its snapshot")
         machine.crash()
         machine.fatal = None
         machine.disk.put_back(image)
         self._control.restart(machine)
-        self._control.spare(MEETING_SECONDS)
+        self._control.spare(ROLLBACK_DETECTION_SECONDS)
         node = machine.node
         if isinstance(node, Head) and not self._is_known_whole(node):
-            self.outdated[node._election.me] = self._world.seconds + MEETING_SECONDS
-        self._grid.clock.callLater(MEETING_SECONDS, self._replace, machine)
+            self.outdated[node._election.me] = self._world.seconds + ROLLBACK_DETECTION_SECONDS
+        self._grid.clock.callLater(ROLLBACK_DETECTION_SECONDS, self._replace, machine)
 
     def _replace(self, machine: Machine) -> None:
         """Wipe and restart a head that is still down after it exited because of an outdated
@@ -261,13 +263,13 @@ class Damage:
             machine.disk.wipe()
             self._control.restart(machine)
 
-    def _wipe_chunk_server(self, strike: Strike) -> bool:
+    def _wipe_chunk_server(self, strike: ScheduledFault) -> bool:
         """Wipe a chunk server's disks if every chunk has intact replicas elsewhere."""
         machine = self._control.chunk_server(strike)
         if machine is None or not self._can_spare(machine):
             return False
         self._world.note(f"wipe {machine.name}")
-        self._tell_emptied(machine)
+        self._record_emptied(machine)
         if machine.node is not None:
             machine.crash()
         machine.disk.wipe()
@@ -275,7 +277,7 @@ class Damage:
         self._control.restart_later(strike, machine)
         return True
 
-    def _unmount_disk(self, strike: Strike) -> bool:
+    def _unmount_disk(self, strike: ScheduledFault) -> bool:
         """Unmount one of a chunk server's disks for a while."""
         machine = self._control.chunk_server(strike)
         folder = pick(machine.folders, strike.amount) if machine is not None else None
@@ -295,7 +297,7 @@ class Damage:
         for folder in machine.disk.unmounted:
             machine.disk.mount(folder)
 
-    def _old_chunk_server(self, strike: Strike) -> bool:
+    def _old_chunk_server(self, strike: ScheduledFault) -> bool:
         """Roll a chunk server back to a snapshot if every chunk has intact replicas elsewhere."""
         machine = self._control.chunk_server(strike)
         if machine is None or machine.node is None or machine.disk.unmounted:
@@ -305,8 +307,8 @@ class Damage:
         def go_back() -> None:
             if machine in self._grid.chunk_servers and self._can_spare(machine):
                 self._world.note(f"{machine.name} goes back to its snapshot")
-                self._tell_emptied(machine)
-                self.tell_gone_back(machine.name)
+                self._record_emptied(machine)
+                self.on_rolled_back(machine.name)
                 machine.crash()
                 machine.disk.put_back(image)
                 self._control.restart(machine)
@@ -314,9 +316,9 @@ class Damage:
         self._control.later(strike, go_back)
         return self._world.note(f"take a snapshot of {machine.name}")
 
-    def _tell_emptied(self, machine: Machine) -> None:
+    def _record_emptied(self, machine: Machine) -> None:
         """Record that a server's disks are about to lose their contents."""
-        self.tell_wiped(stored_chunks(machine))
+        self.on_wiped(stored_chunks(machine))
         self.emptied_at[machine.name] = self._world.seconds
 
     def _can_spare(self, machine: Machine) -> bool:
@@ -324,13 +326,13 @@ class Damage:
 
         This includes chunks on this server that a client is about to publish.
         """
-        named = named_chunks(self._grid)
+        named = referenced_chunks(self._grid)
         if named is None:
             return False
         stored = stored_chunks(machine)
         needed = {one.chunk.id for one in named}
-        needed.update(asked_of_leader(self._grid, lambda state: [*state.publishable(stored)]) or ())
-        there = where_stored(self._grid)
+        needed.update(query_leader(self._grid, lambda state: [*state.publishable(stored)]) or ())
+        there = replica_holders(self._grid)
         return all(
             len(self._good(one, there.get(one, set())) - {machine.name}) >= 2 for one in needed
         )
@@ -339,17 +341,17 @@ class Damage:
         """Return the holders whose replica has never been corrupted."""
         return {name for name in holders if (name, chunk_id) not in self.damaged_at}
 
-    def _damage(self, strike: Strike, damage: Callable[[Machine, Chunk], bool]) -> bool:
+    def _damage(self, strike: ScheduledFault, damage: Callable[[Machine, Chunk], bool]) -> bool:
         """Corrupt one replica of the first suitable chunk that has at least two good replicas."""
-        chunks = [one.chunk for one in named_chunks(self._grid) or ()]
-        there, first = where_stored(self._grid), int(strike.whom * len(chunks))
+        chunks = [one.chunk for one in referenced_chunks(self._grid) or ()]
+        there, first = replica_holders(self._grid), int(strike.whom * len(chunks))
         for chunk in chunks[first:] + chunks[:first]:
             holders = sorted(there.get(chunk.id, ()))
             if len(self._good(chunk.id, {*holders})) < 2 or not chunk.length:
                 continue
             machine = self._grid.machine(holders[int(strike.amount * len(holders))])
             if damage(machine, chunk):
-                self.tell_rotten([chunk.id])
+                self.on_corrupted([chunk.id])
                 self.damaged_at[machine.name, chunk.id] = self._world.seconds
                 return self._world.note(f"{strike.kind} of {chunk.id.hex()} on {machine.name}")
         return False

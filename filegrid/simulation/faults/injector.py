@@ -12,10 +12,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 
 from filegrid.simulation.faults.control import FaultControl
-from filegrid.simulation.faults.disk_faults import Damage
+from filegrid.simulation.faults.disk_faults import DiskFaultInjector
 from filegrid.simulation.faults.operators import NAME as OPERATOR_NAME
 from filegrid.simulation.faults.operators import Operators
-from filegrid.simulation.faults.scenario import Strike, pick
+from filegrid.simulation.faults.scenario import ScheduledFault, pick
 from filegrid.simulation.grid import Machine, SimulatedGrid
 from filegrid.simulation.machine.connection import BYTES_PER_SECOND
 from filegrid.simulation.world import LATENCY_SECONDS, World
@@ -23,7 +23,7 @@ from filegrid.simulation.world import LATENCY_SECONDS, World
 JITTER_SECONDS = 0.01
 
 
-class Misfortune:
+class FaultInjector:
     """The injector of all faults for one grid.
 
     :ivar applied: the number of faults that had an effect, by kind.
@@ -36,8 +36,8 @@ class Misfortune:
         self._world = world
         self._grid: SimulatedGrid = world.grid
         self.control = FaultControl(world)
-        self.damage = Damage(world, self.control)
-        of_nodes: dict[str, Callable[[Strike, Machine], bool]] = {
+        self.damage = DiskFaultInjector(world, self.control)
+        of_nodes: dict[str, Callable[[ScheduledFault, Machine], bool]] = {
             "kill": self._kill,
             "crash": self._crash,
             "stop": self._stop,
@@ -47,7 +47,7 @@ class Misfortune:
             "mute": self._mute,
             "slow": self._slow,
         }
-        self._kinds: dict[str, Callable[[Strike], bool]] = {
+        self._kinds: dict[str, Callable[[ScheduledFault], bool]] = {
             "part-heads": self._part_heads,
             "part-servers": self._part_servers,
             "isolate-rack": self._isolate_rack,
@@ -62,7 +62,7 @@ class Misfortune:
             "wall-clock": self._wall_clock,
             **operators.kinds,
         }
-        choices: dict[str, Callable[[Strike], Machine | None]] = {
+        choices: dict[str, Callable[[ScheduledFault], Machine | None]] = {
             "head": self.control.head,
             "chunk": self.control.chunk_server,
             "health": self.control.health_node,
@@ -72,9 +72,9 @@ class Misfortune:
                 self._kinds[f"{what}-{role}"] = _on(choose, strike)
         self._kinds["upgrade-head"] = _on(self.control.head, self._upgrade)
 
-    def strike(self, strike: Strike) -> None:
+    def strike(self, strike: ScheduledFault) -> None:
         """Inject a fault, if it is possible now."""
-        if not self.control.may_strike():
+        if not self.control.may_inject():
             return
         if self._kinds[strike.kind](strike):
             self.applied[strike.kind] += 1
@@ -88,31 +88,31 @@ class Misfortune:
             for there in network.host_names:
                 if here != there:
                     network.mend(here, there, both_ways=False)
-                    weather = network.weather(here, there)
-                    weather.latency_seconds, weather.jitter_seconds = LATENCY_SECONDS, 0.0
-                    weather.splits = False
-                    weather.bytes_per_second = BYTES_PER_SECOND
+                    conditions = network.conditions(here, there)
+                    conditions.latency_seconds, conditions.jitter_seconds = LATENCY_SECONDS, 0.0
+                    conditions.splits = False
+                    conditions.bytes_per_second = BYTES_PER_SECOND
         for machine in self._grid.machines:
             self._mend(machine)
 
     # Process faults.
 
-    def _kill(self, strike: Strike, machine: Machine) -> bool:
+    def _kill(self, strike: ScheduledFault, machine: Machine) -> bool:
         machine.kill()
         self.control.restart_later(strike, machine)
         return self._world.note(f"kill {machine.name}")
 
-    def _crash(self, strike: Strike, machine: Machine) -> bool:
+    def _crash(self, strike: ScheduledFault, machine: Machine) -> bool:
         machine.crash()
         self.control.restart_later(strike, machine)
         return self._world.note(f"crash {machine.name}")
 
-    def _stop(self, strike: Strike, machine: Machine) -> bool:
+    def _stop(self, strike: ScheduledFault, machine: Machine) -> bool:
         machine.stop().addErrback(self._world.failed)
         self.control.restart_later(strike, machine)
         return self._world.note(f"stop {machine.name}")
 
-    def _pause(self, strike: Strike, machine: Machine) -> bool:
+    def _pause(self, strike: ScheduledFault, machine: Machine) -> bool:
         machine.pause()
         node = machine.node
 
@@ -124,7 +124,7 @@ class Misfortune:
         self.control.later(strike, resume)
         return self._world.note(f"pause {machine.name}")
 
-    def _upgrade(self, strike: Strike, machine: Machine) -> bool:
+    def _upgrade(self, strike: ScheduledFault, machine: Machine) -> bool:
         """Restart a head with the current release or with 0.1.0, sometimes on an empty disk."""
         machine.is_first_release = strike.amount < 0.5
         release = "the first release" if machine.is_first_release else "this release"
@@ -132,7 +132,7 @@ class Misfortune:
         is_new = strike.amount < 0.25 and self.damage.kinds["wipe-head"](strike)
         return is_new or self._stop(strike, machine)
 
-    def _power(self, strike: Strike) -> bool:
+    def _power(self, strike: ScheduledFault) -> bool:
         """Cut the power of all machines at once."""
         self._world.note("power fails")
         for machine in self._grid.machines:
@@ -141,12 +141,12 @@ class Misfortune:
             self.control.restart_later(strike, machine)
         return True
 
-    def _roll(self, strike: Strike) -> bool:
+    def _roll(self, strike: ScheduledFault) -> bool:
         """Perform a clean rolling restart of all heads or all chunk servers."""
         machines = self._grid.heads if strike.whom < 0.5 else self._grid.chunk_servers
 
         def stop(machine: Machine) -> None:
-            if machine.node is not None and self.control.may_strike():
+            if machine.node is not None and self.control.may_inject():
                 self._stop(strike, machine)
 
         for place, machine in enumerate([*machines]):
@@ -154,7 +154,7 @@ class Misfortune:
         return self._world.note(f"restart {', '.join(one.name for one in machines)}")
 
     def _mend(self, machine: Machine) -> None:
-        self._world.furnish(machine)
+        self._world.reset_capacity(machine)
         machine.disk.heal()
         self.damage.mount(machine)
         machine.work_seconds = 0.0
@@ -169,11 +169,11 @@ class Misfortune:
 
     # Network faults.
 
-    def _isolate(self, strike: Strike, machine: Machine) -> bool:
+    def _isolate(self, strike: ScheduledFault, machine: Machine) -> bool:
         self._cut(strike, [(machine.name, other) for other in self._others(machine)], both=True)
         return self._world.note(f"isolate {machine.name}")
 
-    def _part_heads(self, strike: Strike) -> bool:
+    def _part_heads(self, strike: ScheduledFault) -> bool:
         machine = self.control.head(strike)
         if machine is None:
             return False
@@ -181,7 +181,7 @@ class Misfortune:
         self._cut(strike, [(machine.name, other) for other in others], both=True)
         return self._world.note(f"part {machine.name} from the other heads")
 
-    def _part_servers(self, strike: Strike) -> bool:
+    def _part_servers(self, strike: ScheduledFault) -> bool:
         """Cut a head off from all chunk servers, or all but one, and leave its other links
         intact.
         """
@@ -192,7 +192,7 @@ class Misfortune:
         self._cut(strike, [(machine.name, server) for server in servers], both=True)
         return self._world.note(f"part {machine.name} from {len(servers)} chunk servers")
 
-    def _isolate_rack(self, strike: Strike) -> bool:
+    def _isolate_rack(self, strike: ScheduledFault) -> bool:
         """Fail a rack's switch, often for long enough that its servers are declared dead."""
         racks = sorted({one.settings.node.rack for one in self._grid.chunk_servers})
         if len(racks) < 2:
@@ -205,17 +205,17 @@ class Misfortune:
         self._cut(lasting, [way for way in ways if way[1] not in names], both=True)
         return self._world.note(f"isolate {rack}: {', '.join(sorted(names))}")
 
-    def _deafen(self, strike: Strike, machine: Machine) -> bool:
+    def _deafen(self, strike: ScheduledFault, machine: Machine) -> bool:
         others = self._some_others(strike, machine)
         self._cut(strike, [(other, machine.name) for other in others], both=False)
         return self._world.note(f"deafen {machine.name} to {len(others)}")
 
-    def _mute(self, strike: Strike, machine: Machine) -> bool:
+    def _mute(self, strike: ScheduledFault, machine: Machine) -> bool:
         others = self._some_others(strike, machine)
         self._cut(strike, [(machine.name, other) for other in others], both=False)
         return self._world.note(f"mute {machine.name} to {len(others)}")
 
-    def _cut_client(self, strike: Strike) -> bool:
+    def _cut_client(self, strike: ScheduledFault) -> bool:
         client = pick(self._world.client_names, strike.whom)
         if client is None:
             return False
@@ -225,7 +225,7 @@ class Misfortune:
         self._cut(strike, [(client, other) for other in machines], both=True)
         return self._world.note(f"cut {client} off")
 
-    def _flap(self, strike: Strike) -> bool:
+    def _flap(self, strike: ScheduledFault) -> bool:
         """Repeatedly cut and restore some of a machine's links."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
@@ -238,12 +238,12 @@ class Misfortune:
 
     def _set_cut(self, ways: Sequence[tuple[str, str]], cut: bool) -> None:
         change = (
-            self._grid.network.cut if cut and self.control.may_strike() else self._grid.network.mend
+            self._grid.network.cut if cut and self.control.may_inject() else self._grid.network.mend
         )
         for here, there in ways:
             change(here, there)
 
-    def _reset(self, strike: Strike) -> bool:
+    def _reset(self, strike: ScheduledFault) -> bool:
         """Reset all connections of a machine; it may reconnect at once.
 
         The peers may not be notified, as when a firewall drops its connection state.
@@ -255,51 +255,51 @@ class Misfortune:
         whom = "" if told else ", and tell nobody else"
         return self._world.note(f"reset the connections of {machine.name}{whom}")
 
-    def _slow(self, strike: Strike, machine: Machine) -> bool:
+    def _slow(self, strike: ScheduledFault, machine: Machine) -> bool:
         seconds = (0.02, 0.2, 0.6)[int(strike.amount * 3)]
-        self._set_weather(machine, latency_seconds=seconds)
+        self._set_conditions(machine, latency_seconds=seconds)
         self.control.later(
-            strike, lambda: self._set_weather(machine, latency_seconds=LATENCY_SECONDS)
+            strike, lambda: self._set_conditions(machine, latency_seconds=LATENCY_SECONDS)
         )
         return self._world.note(f"slow {machine.name} by {seconds} s")
 
-    def _narrow(self, strike: Strike) -> bool:
+    def _narrow(self, strike: ScheduledFault) -> bool:
         """Throttle the bandwidth to and from a machine."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
         width = (3e4, 3e5, 2e6)[int(strike.amount * 3)]
-        self._set_weather(machine, bytes_per_second=width)
+        self._set_conditions(machine, bytes_per_second=width)
         self.control.later(
-            strike, lambda: self._set_weather(machine, bytes_per_second=BYTES_PER_SECOND)
+            strike, lambda: self._set_conditions(machine, bytes_per_second=BYTES_PER_SECOND)
         )
         return self._world.note(f"little passes to {machine.name}")
 
-    def _set_weather(self, machine: Machine, **values: float) -> None:
+    def _set_conditions(self, machine: Machine, **values: float) -> None:
         """Set the conditions of all links to and from a machine."""
         for other in self._others(machine):
             for way in ((machine.name, other), (other, machine.name)):
                 for name, value in values.items():
-                    setattr(self._grid.network.weather(*way), name, value)
+                    setattr(self._grid.network.conditions(*way), name, value)
 
-    def _splits(self, strike: Strike) -> bool:
+    def _splits(self, strike: ScheduledFault) -> bool:
         for machine in self._grid.machines:
             for other in self._others(machine):
-                weather = self._grid.network.weather(machine.name, other)
-                weather.splits = strike.amount < 0.7
-                weather.jitter_seconds = JITTER_SECONDS if weather.splits else 0.0
+                conditions = self._grid.network.conditions(machine.name, other)
+                conditions.splits = strike.amount < 0.7
+                conditions.jitter_seconds = JITTER_SECONDS if conditions.splits else 0.0
         return self._world.note("bytes come in pieces")
 
     def _others(self, machine: Machine) -> list[str]:
         names = [one.name for one in self._grid.machines if one is not machine]
         return [*names, *self._world.client_names, OPERATOR_NAME]
 
-    def _some_others(self, strike: Strike, machine: Machine) -> list[str]:
+    def _some_others(self, strike: ScheduledFault, machine: Machine) -> list[str]:
         others = self._others(machine)
         if strike.amount < 0.5:
             return [name for name in others if name.startswith("head-")]
         return others
 
-    def _cut(self, strike: Strike, ways: Sequence[tuple[str, str]], *, both: bool) -> None:
+    def _cut(self, strike: ScheduledFault, ways: Sequence[tuple[str, str]], *, both: bool) -> None:
         for here, there in ways:
             self._grid.network.cut(here, there, both_ways=both)
 
@@ -312,7 +312,7 @@ class Misfortune:
 
     # Clock faults.
 
-    def _wall_clock(self, strike: Strike) -> bool:
+    def _wall_clock(self, strike: ScheduledFault) -> bool:
         """Make one machine's wall clock jump. Correctness must not depend on the wall clock."""
         machine = pick(self._grid.machines, strike.whom)
         assert machine is not None
@@ -321,11 +321,12 @@ class Misfortune:
 
 
 def _on(
-    choose: Callable[[Strike], Machine | None], strike_one: Callable[[Strike, Machine], bool]
-) -> Callable[[Strike], bool]:
+    choose: Callable[[ScheduledFault], Machine | None],
+    strike_one: Callable[[ScheduledFault, Machine], bool],
+) -> Callable[[ScheduledFault], bool]:
     """Return a fault function that chooses a machine and hits it if its node is running."""
 
-    def strike(strike: Strike) -> bool:
+    def strike(strike: ScheduledFault) -> bool:
         machine = choose(strike)
         return machine is not None and machine.node is not None and strike_one(strike, machine)
 

@@ -16,7 +16,7 @@ from filegrid.client.grid import GridClient
 from filegrid.errors import GridError
 from filegrid.model import Role
 from filegrid.protocol.wire import head_pb2
-from filegrid.simulation.faults.scenario import Strike, pick
+from filegrid.simulation.faults.scenario import ScheduledFault, pick
 from filegrid.simulation.grid import Machine, SimulatedGrid
 from filegrid.simulation.world import World
 
@@ -28,8 +28,8 @@ MAX_ADDED = 2
 DRAIN_SECONDS = 30.0
 """The minimum time for which a server stays drained."""
 
-LOOK_SECONDS = 1.0
-PATIENCE_SECONDS = 120.0
+POLL_SECONDS = 1.0
+DRAIN_TIMEOUT_SECONDS = 120.0
 """The time to wait for a drain before the removal of a chunk server is abandoned."""
 
 
@@ -49,7 +49,7 @@ class Operators:
         self.client = GridClient(
             runtime, identity, [*self._grid.head_addresses], timeout_seconds=5.0
         )
-        self.kinds: dict[str, Callable[[Strike], bool]] = {
+        self.kinds: dict[str, Callable[[ScheduledFault], bool]] = {
             "hand-over": self._hand_over,
             "add-head": self._add_head,
             "remove-head": self._remove_head,
@@ -65,7 +65,7 @@ class Operators:
 
         :raises InvariantViolation: if a removal does not finish in time.
         """
-        await self._world.becomes(
+        await self._world.wait_until(
             "the removal of a machine has not finished", lambda: not self._leaving
         )
         for machine in self._grid.heads:
@@ -88,13 +88,13 @@ class Operators:
 
     # Heads.
 
-    def _hand_over(self, strike: Strike) -> bool:
+    def _hand_over(self, strike: ScheduledFault) -> bool:
         leader, machine = self._grid.leader(), pick(self._grid.heads, strike.whom)
         if leader is None or machine is None or machine is leader:
             return False
         return self._ask(f"hand over to {machine.name}", self.client.hand_over(machine.name))
 
-    def _add_head(self, strike: Strike) -> bool:
+    def _add_head(self, strike: ScheduledFault) -> bool:
         if self._added(Role.HEAD) >= MAX_ADDED or not self._world.all_heads_vote():
             return False  # the new quorum would depend on heads that lost their disks
         if len(self._grid.heads) > self._usual(Role.HEAD):
@@ -110,7 +110,7 @@ class Operators:
         finally:
             self._joining.discard(machine.name)
 
-    def _remove_head(self, strike: Strike) -> bool:
+    def _remove_head(self, strike: ScheduledFault) -> bool:
         """Remove a head if one was added earlier, so that the count returns to the initial one.
 
         At least one of the original heads stays, because clients and nodes are configured with
@@ -130,7 +130,7 @@ class Operators:
         await self.client.remove_head(machine.name)
         # The removal is now irreversible and will complete eventually.
         while not self._has_left(machine):
-            await self._world.sleep(LOOK_SECONDS)
+            await self._world.sleep(POLL_SECONDS)
         self._switch_off(machine)
 
     def _has_left(self, machine: Machine) -> bool:
@@ -144,16 +144,16 @@ class Operators:
 
     # Chunk servers.
 
-    def _add_chunk_server(self, strike: Strike) -> bool:
+    def _add_chunk_server(self, strike: ScheduledFault) -> bool:
         if self._added(Role.CHUNK) >= MAX_ADDED:
             return False
         racks = self._world.scenario.racks
         machine = self._grid.add_chunk_server(f"dc1/r{int(strike.whom * racks) + 1}")
-        self._world.furnish(machine)
+        self._world.reset_capacity(machine)
         machine.start().addErrback(self._world.failed)
         return self._world.note(f"add {machine.name}")
 
-    def _remove_chunk_server(self, strike: Strike) -> bool:
+    def _remove_chunk_server(self, strike: ScheduledFault) -> bool:
         """If a server was added earlier, drain one and shut it down once the grid reports it
         drained.
         """
@@ -172,12 +172,12 @@ class Operators:
         self._draining.add(machine.name)
         try:
             await self.client.drain(machine.name)
-            until = self._world.seconds + PATIENCE_SECONDS
+            until = self._world.seconds + DRAIN_TIMEOUT_SECONDS
             while not await self._is_drained(machine):
                 if self._world.calm or self._world.seconds > until:
                     await self.client.drain(machine.name, undo=True)
                     return
-                await self._world.sleep(LOOK_SECONDS)
+                await self._world.sleep(POLL_SECONDS)
             self._switch_off(machine)
         finally:
             self._draining.discard(machine.name)
@@ -190,7 +190,7 @@ class Operators:
         states = {one["name"]: one["state"] for one in servers}  # empty without a leader
         return machine.node is not None and states.get(machine.name) == "drained"
 
-    def _drain(self, strike: Strike) -> bool:
+    def _drain(self, strike: ScheduledFault) -> bool:
         machine = pick(self._grid.chunk_servers, strike.whom)
         if machine is None or self._draining:
             return False

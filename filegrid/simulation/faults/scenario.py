@@ -127,7 +127,7 @@ def _draw_timing(rng: random.Random) -> dict[str, Any]:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Strike:
+class ScheduledFault:
     """A scheduled fault.
 
     :ivar at: the simulated time of the fault, in seconds since the start of the fault phase.
@@ -145,21 +145,21 @@ class Strike:
     amount: float
 
 
-def strike_numbers(scenario: Scenario, seed: int) -> list[int]:
+def fault_numbers(scenario: Scenario, seed: int) -> list[int]:
     """Return the numbers of all faults of a run."""
-    return [one.number for one in draw_strikes(scenario.of(seed), seed)]
+    return [one.number for one in schedule_faults(scenario.of(seed), seed)]
 
 
-def draw_strikes(scenario: Scenario, seed: int) -> list[Strike]:
+def schedule_faults(scenario: Scenario, seed: int) -> list[ScheduledFault]:
     """Return a run's faults in order. Omitting some faults does not affect the others."""
     rng = random.Random(f"{seed} strikes")
     weights = [_WEIGHTS[kind] for kind in scenario.faults]
     gap_seconds = scenario.seconds_per_strike / rng.choice((1, 1, 3, 8))
-    strikes: list[Strike] = []
+    strikes: list[ScheduledFault] = []
     at = rng.expovariate(1 / gap_seconds)
     while at < scenario.seconds and scenario.faults:
         strikes.append(
-            Strike(
+            ScheduledFault(
                 number=len(strikes) + 1,
                 at=at,
                 kind=rng.choices(scenario.faults, weights)[0],

@@ -42,7 +42,7 @@ MIN_BYTES_PER_SECOND = 1e6
 
 
 @dataclass(slots=True, kw_only=True)
-class Weather:
+class LinkConditions:
     """The conditions of the link from one host to another. They may be changed at any time."""
 
     latency_seconds: float = 0.0002
@@ -83,7 +83,7 @@ class Host:
     run: int = 0
     paused: bool = False
     dark: bool = False
-    connections: dict[End, None] = field(default_factory=dict)
+    connections: dict[Endpoint, None] = field(default_factory=dict)
 
 
 def _until_sent_again(lost_seconds: float) -> float:
@@ -95,13 +95,13 @@ def _until_sent_again(lost_seconds: float) -> float:
     return again_at - lost_seconds
 
 
-class End:
+class Endpoint:
     """One end of a connection: a transport and its outgoing bytes in flight.
 
     :param weather: the conditions of the link to the peer.
     """
 
-    peer: End
+    peer: Endpoint
 
     def __init__(
         self,
@@ -109,12 +109,12 @@ class End:
         random: Random,
         host: Host,
         protocol: IProtocol,
-        weather: Weather,
+        conditions: LinkConditions,
     ) -> None:
         self.host = host
         self._clock = clock
         self._random = random
-        self._weather = weather
+        self._conditions = conditions
         self._protocol = protocol
         self._sending: deque[bytes] = deque()  # written, not yet arrived
         self._sending_bytes = 0
@@ -139,7 +139,9 @@ class End:
 
     @property
     def _buffer_bytes(self) -> int:
-        return max(BUFFER_BYTES, self._weather.window_bytes // 2)  # the other half is acknowledged
+        return max(
+            BUFFER_BYTES, self._conditions.window_bytes // 2
+        )  # the other half is acknowledged
 
     @property
     def unsent_bytes(self) -> int:
@@ -153,7 +155,7 @@ class End:
         kept = bytes(data)
         self._sending.append(kept)
         self._sending_bytes += len(kept)
-        if self._weather.window_bytes:
+        if self._conditions.window_bytes:
             end = self._arrived_bytes + self._sending_bytes
             self._written.append((end, self._clock.seconds()))
         if (
@@ -215,35 +217,37 @@ class End:
             return
         if not self._sending and not self._closing:
             return
-        weather = self._weather
+        conditions = self._conditions
         if self.peer._gone:
-            self._send_in_vain(weather.latency_seconds)
+            self._send_in_vain(conditions.latency_seconds)
             return
         now = self._clock.seconds()
-        if weather.cut:
+        if conditions.cut:
             self._lost_at = now if self._lost_at is None else self._lost_at
             return
         if not self.peer._takes():
             return
         if self._lost_at is not None:
-            delay = _until_sent_again(now - self._lost_at) + weather.latency_seconds
+            delay = _until_sent_again(now - self._lost_at) + conditions.latency_seconds
             self._carrying = self._clock.callLater(delay, self._arrived)
             return
         size = len(self._sending[0]) if self._sending else 0
-        if weather.window_bytes:
-            size = min(self._sending_bytes, weather.segment_bytes)
-            self._free_at = max(self._written_at(), self._free_at) + size / weather.bytes_per_second
-            delay = max(0.0, self._free_at + weather.latency_seconds - now)
+        if conditions.window_bytes:
+            size = min(self._sending_bytes, conditions.segment_bytes)
+            self._free_at = (
+                max(self._written_at(), self._free_at) + size / conditions.bytes_per_second
+            )
+            delay = max(0.0, self._free_at + conditions.latency_seconds - now)
             self._carrying = self._clock.callLater(delay, self._arrived)
             return
         start = max(now, self._free_at)
-        self._free_at = start + min(size, weather.segment_bytes) / weather.bytes_per_second
+        self._free_at = start + min(size, conditions.segment_bytes) / conditions.bytes_per_second
         delay = self._free_at - now
         # Only the first segment of a burst incurs latency; the rest are already in flight.
         if start == now:
-            delay += weather.latency_seconds
-            if weather.jitter_seconds:
-                delay += self._random.uniform(0, weather.jitter_seconds)
+            delay += conditions.latency_seconds
+            if conditions.jitter_seconds:
+                delay += self._random.uniform(0, conditions.jitter_seconds)
         self._carrying = self._clock.callLater(delay, self._arrived)
 
     def _written_at(self) -> float:
@@ -254,8 +258,8 @@ class End:
 
     def _arrived(self) -> None:
         self._carrying = None
-        weather = self._weather
-        if self._gone or self.peer._gone or weather.cut or not self.peer._takes():
+        conditions = self._conditions
+        if self._gone or self.peer._gone or conditions.cut or not self.peer._takes():
             self._free_at = 0.0
             self.carry()
             return
@@ -264,7 +268,7 @@ class End:
             if self._closing:
                 self._closed()
             return
-        piece = self._next_piece(weather)
+        piece = self._next_piece(conditions)
         self._sending_bytes -= len(piece)
         self._arrived_bytes += len(piece)
         self.peer._receive(piece)
@@ -290,12 +294,12 @@ class End:
 
     def _is_answered(self) -> bool:
         """Return whether a packet can make the round trip to the peer's host."""
-        return not (self.peer.host.dark or self._weather.cut or self.peer._weather.cut)
+        return not (self.peer.host.dark or self._conditions.cut or self.peer._conditions.cut)
 
-    def _next_piece(self, weather: Weather) -> bytes:
+    def _next_piece(self, conditions: LinkConditions) -> bytes:
         """Remove and return the next segment: several small writes, or part of a large one."""
-        most = weather.segment_bytes
-        if weather.splits:
+        most = conditions.segment_bytes
+        if conditions.splits:
             most = self._random.randint(1, 3000)
         parts: list[bytes] = []
         room = most
@@ -331,8 +335,8 @@ class End:
         self._leave()
         if notify_self:
             self._clock.callLater(0, self._lose_here, reason, self.host.run)
-        if told and not self._weather.cut:
-            self._clock.callLater(self._weather.latency_seconds, self.peer._lose, reason)
+        if told and not self._conditions.cut:
+            self._clock.callLater(self._conditions.latency_seconds, self.peer._lose, reason)
         elif not self.peer._gone:
             self.peer.carry()
 

@@ -17,10 +17,10 @@ from dataclasses import dataclass, field
 
 from filegrid.runtime import Bytes
 from filegrid.simulation.machine.inode import (
-    Content,
     Database,
+    EntryChange,
+    FileContent,
     Folder,
-    Naming,
     Node,
     forked,
     image_of,
@@ -55,7 +55,9 @@ class SimulatedFile:
     :ivar is_lost: whether its file system was unmounted.
     """
 
-    def __init__(self, disk: SimulatedDisk, path: str, content: Content, writable: bool) -> None:
+    def __init__(
+        self, disk: SimulatedDisk, path: str, content: FileContent, writable: bool
+    ) -> None:
         self._disk = disk
         self._run = disk._run
         self._path = path
@@ -166,7 +168,7 @@ class SimulatedDisk:
         self._random = rng
         self._root = Folder()
         self._run = _Run()
-        self._unsynced: list[tuple[Naming, ...]] = []
+        self._unsynced: list[tuple[EntryChange, ...]] = []
         self._failures: defaultdict[str, deque[int]] = defaultdict(deque)
         self._used: int | None = None  # files only; databases report their own size
         self._databases: list[Database] = []
@@ -180,8 +182,8 @@ class SimulatedDisk:
             raise _error(errno.EEXIST, path)
         if not self.has_inodes:
             raise _error(errno.ENOSPC, path)
-        content = Content()
-        self._name(Naming(folder, name, content))
+        content = FileContent()
+        self._name(EntryChange(folder, name, content))
         return SimulatedFile(self, path, content, True)
 
     def create_bulk(self, path: str) -> SimulatedFile:
@@ -194,7 +196,7 @@ class SimulatedDisk:
     def settle(self, path: str) -> None:
         self._enter(self._run, "settle", path)
         node = self._node(path)
-        if isinstance(node, Content):
+        if isinstance(node, FileContent):
             node.synced()
             node.uncache()
 
@@ -206,7 +208,9 @@ class SimulatedDisk:
         if isinstance(replaced, Folder):
             raise _error(errno.EISDIR, target)
         if node is not replaced:
-            self._name(Naming(old_folder, old_name, None), Naming(new_folder, new_name, node))
+            self._name(
+                EntryChange(old_folder, old_name, None), EntryChange(new_folder, new_name, node)
+            )
             if replaced is not None:
                 self._used = None
 
@@ -214,7 +218,7 @@ class SimulatedDisk:
         self._enter(self._run, "remove", path, changes=True)
         if isinstance(self._node(path), Folder):
             raise _error(errno.EISDIR, path)
-        self._name(Naming(*self._parent(path), None))
+        self._name(EntryChange(*self._parent(path), None))
         self._used = None
 
     def sync_folder(self, path: str) -> None:
@@ -271,7 +275,7 @@ class SimulatedDisk:
         self._enter(self._run, "lock", path)
         folder, name = self._parent(path)
         if name not in folder.nodes:
-            self._name(Naming(folder, name, Content()))
+            self._name(EntryChange(folder, name, FileContent()))
         if path in self._run.locks:
             raise _error(errno.EAGAIN, path)
         self._run.locks.add(path)
@@ -288,7 +292,7 @@ class SimulatedDisk:
             node = Database(forked(self._random))
             folder.add(name, node)
             self._used = None
-        elif isinstance(node, Content):
+        elif isinstance(node, FileContent):
             node = Database.of_image(bytes(node.data), forked(self._random))
             folder.add(name, node)
             self._used = None
@@ -463,11 +467,11 @@ class SimulatedDisk:
     def _used_bytes(self) -> int:
         if self._used is None:
             nodes = [*self._root.walk()]
-            self._used = sum(node.used_bytes for node in nodes if isinstance(node, Content))
+            self._used = sum(node.used_bytes for node in nodes if isinstance(node, FileContent))
             self._databases = [node for node in nodes if isinstance(node, Database)]
         return self._used + sum(one.used_bytes for one in self._databases)
 
-    def _name(self, *change: Naming) -> None:
+    def _name(self, *change: EntryChange) -> None:
         for naming in change:
             naming.apply()
         self._unsynced.append(change)
@@ -488,9 +492,9 @@ class SimulatedDisk:
             raise _error(errno.ENOTDIR, path)
         return node
 
-    def _content(self, path: str) -> Content:
+    def _content(self, path: str) -> FileContent:
         node = self._node(path)
-        if not isinstance(node, Content):
+        if not isinstance(node, FileContent):
             raise _error(errno.EISDIR if isinstance(node, Folder) else errno.EINVAL, path)
         return node
 

@@ -36,7 +36,7 @@ class _Change:
     new_length: int
 
 
-class Content:
+class FileContent:
     """The contents of a file as readers see them, and the changes since the last sync.
 
     As on Linux, data stays readable after a failed sync although it is not on disk. It is marked
@@ -95,9 +95,9 @@ class Content:
         if self._stored is not None and offset < len(self._stored):
             self._stored[offset] = self.data[offset]
 
-    def copy(self) -> Content:
+    def copy(self) -> FileContent:
         """Return a copy that holds only the durable contents."""
-        copy = Content()
+        copy = FileContent()
         copy.data, copy.readable = self._durable(), self.readable
         return copy
 
@@ -351,7 +351,7 @@ class Folder:
         self.durable.pop(name, None)
         return self.nodes.pop(name)
 
-    def walk(self) -> Iterator[Content | Database]:
+    def walk(self) -> Iterator[FileContent | Database]:
         """Yield every file and database in this folder and its subfolders."""
         for node in self.nodes.values():
             if isinstance(node, Folder):
@@ -377,11 +377,11 @@ class Folder:
                 node.crash(rng)
 
 
-Node: TypeAlias = Folder | Content | Database
+Node: TypeAlias = Folder | FileContent | Database
 
 
 @dataclass(frozen=True, slots=True)
-class Naming:
+class EntryChange:
     """A change to a directory entry: `name` in `folder` is set to `node`, or removed if None."""
 
     folder: Folder

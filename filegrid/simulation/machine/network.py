@@ -19,7 +19,7 @@ from twisted.python.failure import Failure
 from filegrid.errors import GridError, NotPermitted, Unavailable
 from filegrid.model import Address, Identity
 from filegrid.runtime import Listener
-from filegrid.simulation.machine.connection import RESEND_SECONDS, End, Host, Weather
+from filegrid.simulation.machine.connection import RESEND_SECONDS, Endpoint, Host, LinkConditions
 
 FIRST_RESEND_SECONDS = 1.0
 """The retransmission timeout for the first packet of a connection, before the round-trip time is
@@ -34,7 +34,7 @@ class SimulatedNetwork:
         self.clock = clock
         self.random = random
         self._hosts: dict[str, Host] = {}
-        self._weather: dict[tuple[str, str], Weather] = {}
+        self._conditions: dict[tuple[str, str], LinkConditions] = {}
         self._listening: dict[Address, _Listening] = {}
         self._next_port = 20000
 
@@ -44,15 +44,15 @@ class SimulatedNetwork:
         host.dark = False
         return HostNetwork(self, host, identity)
 
-    def weather(self, source: str, target: str) -> Weather:
-        found = self._weather.get((source, target))
+    def conditions(self, source: str, target: str) -> LinkConditions:
+        found = self._conditions.get((source, target))
         if found is None:
-            found = self._weather[source, target] = Weather()
+            found = self._conditions[source, target] = LinkConditions()
         return found
 
     def hear_each_other(self, names: Sequence[str]) -> bool:
         """Return whether short messages pass quickly between every pair of these hosts."""
-        return all(self.weather(*way).is_fair for way in itertools.permutations(names, 2))
+        return all(self.conditions(*way).is_fair for way in itertools.permutations(names, 2))
 
     def cut(self, source: str, target: str, *, both_ways: bool = True) -> None:
         """Cut a link. Its connections stay open but stall."""
@@ -63,9 +63,9 @@ class SimulatedNetwork:
         self._set_cut(source, target, both_ways, cut=False)
 
     def _set_cut(self, source: str, target: str, both_ways: bool, *, cut: bool) -> None:
-        self.weather(source, target).cut = cut
+        self.conditions(source, target).cut = cut
         if both_ways:
-            self.weather(target, source).cut = cut
+            self.conditions(target, source).cut = cut
         if not cut and source in self._hosts:
             for side in list(self._hosts[source].connections):
                 if side.peer.host.name == target:
@@ -131,7 +131,7 @@ class SimulatedNetwork:
     def answers(self, source: str, target: str) -> bool:
         """Return whether a packet can make the round trip between two hosts."""
         is_dark = target in self._hosts and self._hosts[target].dark
-        ways = self.weather(source, target), self.weather(target, source)
+        ways = self.conditions(source, target), self.conditions(target, source)
         return not is_dark and not any(way.cut for way in ways)
 
 
@@ -220,7 +220,7 @@ class _Attempt:
 
     def _try(self) -> None:
         here, there = self._host.name, self._address.host
-        out, back = self._network.weather(here, there), self._network.weather(there, here)
+        out, back = self._network.conditions(here, there), self._network.conditions(there, here)
         if not self._network.answers(here, there):
             self._later(self._resend_seconds, self._try)
             self._resend_seconds *= 2
@@ -259,10 +259,10 @@ class _Attempt:
         near.open()
         self._done.callback(ours)
 
-    def _end(self, here: str, there: str, protocol: IProtocol) -> End:
+    def _end(self, here: str, there: str, protocol: IProtocol) -> Endpoint:
         network = self._network
-        weather = network.weather(here, there)
-        return End(network.clock, network.random, network._hosts[here], protocol, weather)
+        conditions = network.conditions(here, there)
+        return Endpoint(network.clock, network.random, network._hosts[here], protocol, conditions)
 
     def _time_out(self) -> None:
         if self._host.paused:

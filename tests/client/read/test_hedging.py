@@ -263,7 +263,7 @@ class Stalls(GridCase):
         data = content(6 * CHUNK)
         self.put("/f", data)
         for machine in self.grid.chunk_servers:
-            self.grid.network.weather(machine.name, "client-1").bytes_per_second = 100_000
+            self.grid.network.conditions(machine.name, "client-1").bytes_per_second = 100_000
         self.assertGreater(self.seconds_of("/f", data), 3)
         self.assertEqual(self.client.access.hedges._tokens, MAX_HEDGE_BURST)
 

@@ -217,7 +217,7 @@ class ChangeBatches(SynchronousTestCase):
 
     def test_slow_uplink(self) -> None:
         """The maximum amount of in-flight inline data arrives in time over a 500 kbit/s link."""
-        self.world.network.weather("ann", "head-1").bytes_per_second = 60e3
+        self.world.network.conditions("ann", "head-1").bytes_per_second = 60e3
         self.session.timeout_seconds = 30.0
         self.head.script["change_many"] = self.head._change_many
         self.head.script["publish"] = self.publish

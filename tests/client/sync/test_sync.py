@@ -339,7 +339,9 @@ class Syncs(SyncCase):
         """On a case-insensitive file system, a file that differs only in case is matched, not
         deleted, and a name collision is reported.
         """
-        self.patch(local_tree, "try_out", lambda *_: FileSystem(folds_case=True, tick_ns=10**9))
+        self.patch(
+            local_tree, "probe_file_system", lambda *_: FileSystem(folds_case=True, tick_ns=10**9)
+        )
         self.write({"Read.me": b"same", "d/x": b"x"})
         os.utime(self.local / "Read.me", ns=(0, 10**9 + 5))
         self.up()

@@ -86,7 +86,7 @@ class Together(GridCase):
     def test_slow_uplink(self) -> None:
         """A batch does not time out while it makes progress."""
         for machine in self.grid.chunk_servers:
-            self.grid.network.weather("client-1", machine.name).bytes_per_second = 20e3
+            self.grid.network.conditions("client-1", machine.name).bytes_per_second = 20e3
         for written in self.begin_many(8, 100_000):
             self.grid.wait(written)
         self.assertEqual(self.read("/f7"), content(100_000, 7))

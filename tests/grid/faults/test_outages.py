@@ -81,10 +81,10 @@ class ServersFail(GridCase):
         """Data arrives intact over slow, jittery links that fragment the byte stream."""
         for one in self.grid.chunk_servers:
             for pair in (("client-1", one.name), (one.name, "client-1")):
-                weather = self.grid.network.weather(*pair)
-                weather.splits = True
-                weather.jitter_seconds = 0.001
-                weather.bytes_per_second = 2e6
+                conditions = self.grid.network.conditions(*pair)
+                conditions.splits = True
+                conditions.jitter_seconds = 0.001
+                conditions.bytes_per_second = 2e6
         data = content(CHUNK + 5)
         self.put("/f", data)
         self.assertEqual(self.read("/f"), data)

@@ -36,10 +36,10 @@ class Far(GridCase):
 
     def set_way(self, seconds: float) -> None:
         for way in permutations(self.rack_of, 2):
-            weather = self.grid.network.weather(*way)
-            weather.bytes_per_second, weather.window_bytes = 12.5e6, 4 * MIB
+            conditions = self.grid.network.conditions(*way)
+            conditions.bytes_per_second, conditions.window_bytes = 12.5e6, 4 * MIB
             if self.rack_of[way[0]] != self.rack_of[way[1]]:
-                weather.latency_seconds = seconds
+                conditions.latency_seconds = seconds
 
     def seconds(self, path: str) -> tuple[float, float]:
         """Return the seconds taken to write a file and to read it."""

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 from filegrid.client.grid import GridClient
+from filegrid.client.servers.proximity import Proximity
 from filegrid.model import Role
 from tests.grid.case import CHUNK, GridCase, content
 
@@ -25,7 +28,7 @@ class Near(GridCase):
         for here in ("client-2", "client-3", *near):
             for there in ("chunk-2", "chunk-3", "chunk-5", "chunk-6"):
                 for way in ((here, there), (there, here)):
-                    network.weather(*way).latency_seconds = FAR_SECONDS
+                    network.conditions(*way).latency_seconds = FAR_SECONDS
 
     def client_in(self, name: str, rack: str) -> GridClient:
         runtime, identity = self.grid.client_runtime(name, Role.CLIENT)
@@ -50,9 +53,15 @@ class Near(GridCase):
     def test_by_measure(self) -> None:
         """A client without a rack finds the nearby servers by measuring its first reads."""
         client = self.client_in("client-3", "")
-        # Replicas that have not been measured are chosen at random, so one pass may miss a server.
-        far = sum(self.far_reads(client) for _ in range(5))
-        print("FAR", far, client, [self.far_reads(client) for _ in range(5)])
+        with mock.patch.object(
+            Proximity, "note", autospec=True, side_effect=Proximity.note
+        ) as note:
+            # An unmeasured server is only chosen at random, so one pass may miss it.
+            for _ in range(10):
+                self.far_reads(client)
+                if len({call.args[1] for call in note.call_args_list}) == self.chunk_servers:
+                    break
+        self.assertEqual(self.far_reads(client), 0)
         self.run_(client.close())
 
     def test_near_one_is_away(self) -> None:

@@ -28,7 +28,7 @@ class Asleep(GridCase):
     def set_speed(self, bytes_per_second: float) -> None:
         for machine in self.grid.chunk_servers:
             for way in ((machine.name, "client-1"), ("client-1", machine.name)):
-                self.grid.network.weather(*way).bytes_per_second = bytes_per_second
+                self.grid.network.conditions(*way).bytes_per_second = bytes_per_second
 
     def sleep_in(self, transfer: Coroutine[Deferred[Any], Any, T], seconds: float) -> T:
         """Suspend the client for ``seconds`` during a transfer, and return the transfer's

@@ -231,7 +231,7 @@ class Resumed(HeadsCase):
         network = self.grid.network
         for head in self.grid.heads:
             for way in (("client-2", head.name), (head.name, "client-2")):
-                network.weather(*way).latency_seconds = 0.001 if head is leader else 0.05
+                network.conditions(*way).latency_seconds = 0.001 if head is leader else 0.05
         leader.resume()
         client = self.new_client("client-2")
         self.assertNotIn((self.run_(client.status()))["leader"], (None, leader.name))

@@ -277,8 +277,8 @@ class MidWork(HeadsCase):
         for machine in self.grid.chunk_servers[1:]:
             for other in self.grid.chunk_servers[1:]:
                 if other is not machine:  # slow enough to interrupt
-                    weather = self.grid.network.weather(machine.name, other.name)
-                    weather.bytes_per_second = 1e6
+                    conditions = self.grid.network.conditions(machine.name, other.name)
+                    conditions.bytes_per_second = 1e6
         self.until(lambda: self.status().chunks.repairing > 0, 20)
         old = self.leader()
         old.kill()

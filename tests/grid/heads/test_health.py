@@ -214,7 +214,7 @@ class Damping(HealthCase):
         """Leader changes are rate limited, even if every leader looks dead to all health nodes."""
         for machine in self.grid.health_nodes:
             for head in self.grid.heads:
-                self.grid.network.weather(head.name, machine.name).latency_seconds = 0.001
+                self.grid.network.conditions(head.name, machine.name).latency_seconds = 0.001
         epochs = set()
         for _ in range(40):
             leader = self.grid.leader()

@@ -217,7 +217,7 @@ class WithContents(CatchingUpCase):
         name = self.fall_behind()
         self.patch(state_transfer, "PIECE_BYTES", 200)
         for other in self.grid.heads:
-            self.grid.network.weather(other.name, name).latency_seconds = 0.02
+            self.grid.network.conditions(other.name, name).latency_seconds = 0.02
         self.grid.wait(self.grid.machine(name).start())
         self.grid.advance(0.5)
         for number in range(120):

@@ -94,7 +94,7 @@ class Gray(GridCase):
         """A server that responds much more slowly than the others becomes suspect."""
         self.put("/f", content(8 * CHUNK))
         for name in ("client-1", "client-2"):
-            self.grid.network.weather(BAD, name).latency_seconds = 2.0
+            self.grid.network.conditions(BAD, name).latency_seconds = 2.0
         self.read_until_suspect("/f")
         self.assertIn("on other servers", self.shown().reason)
 
@@ -144,7 +144,7 @@ class Gray(GridCase):
         This is faster than the timeout for a slow disk.
         """
         for one in self.grid.chunk_servers:
-            self.grid.network.weather("client-1", one.name).bytes_per_second = 1e6
+            self.grid.network.conditions("client-1", one.name).bytes_per_second = 1e6
         begun = self.grid.clock.seconds()
         upload = self.begin(self.client.write_bytes("/f", content(4 * CHUNK)))
         self.grid.advance(0.1)

@@ -34,7 +34,7 @@ from filegrid.model import (
 )
 from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
-from filegrid.simulation.clients.tree_model import Names, Tree
+from filegrid.simulation.clients.tree_model import PathComponents, TreeModel
 from tests.head.entries import CHUNK_BYTES, TRASH_MS, Driver, publication
 
 BLOCKS = CHUNK_BYTES // BLOCK_BYTES
@@ -42,11 +42,11 @@ NAMES = st.sampled_from(["a", "b", "c"])
 PATHS = st.lists(NAMES, min_size=1, max_size=4).map(tuple)
 
 
-def text(path: Names) -> str:
+def text(path: PathComponents) -> str:
     return "/" + "/".join(path)
 
 
-class Model(Tree[tuple[Chunk, ...]]):
+class Model(TreeModel[tuple[Chunk, ...]]):
     """The simulator's model of the tree, extended with a trash.
 
     :ivar due_ms: the time at which files trashed now are purged.
@@ -58,7 +58,7 @@ class Model(Tree[tuple[Chunk, ...]]):
         super().__init__()
         self.trash: list[tuple[int, list[tuple[Chunk, ...]]]] = []
 
-    def throw_away(self, path: Names) -> None:
+    def throw_away(self, path: PathComponents) -> None:
         self.trash.append((self.due_ms, self.files(path)))
         super().throw_away(path)
 
@@ -139,12 +139,12 @@ class Comparison(RuleBasedStateMachine):
         assert outcome.fault.code == expected, (outcome, change, args)
 
     @rule(path=PATHS, parents=st.booleans())
-    def make(self, path: Names, parents: bool) -> None:
+    def make(self, path: PathComponents, parents: bool) -> None:
         self.agree(self.grid.make(text(path), parents=parents), self.model.make, path, parents)
 
     @precondition(lambda self: self.published)
     @rule(path=PATHS, data=st.data())
-    def use_again(self, path: Names, data: st.DataObject) -> None:
+    def use_again(self, path: PathComponents, data: st.DataObject) -> None:
         """Check that a second upload cannot reuse a chunk, even in the same batch."""
         used = data.draw(st.sampled_from(sorted(self.published)))
         again = self.grid.new_chunk()._replace(id=ChunkId(used))
@@ -152,7 +152,7 @@ class Comparison(RuleBasedStateMachine):
         assert outcome.fault.code, outcome
 
     @rule(path=PATHS, count=st.integers(0, 2), replace=st.booleans())
-    def publish(self, path: Names, count: int, replace: bool) -> None:
+    def publish(self, path: PathComponents, count: int, replace: bool) -> None:
         chunks = [self.grid.new_chunk() for _ in range(count)]
         outcome = self.grid.put(text(path), *chunks, replace=replace)
         self.published |= set(outcome.published)
@@ -222,18 +222,18 @@ class Comparison(RuleBasedStateMachine):
         self.model.replace(index, old, new)
 
     @rule(path=PATHS, recursive=st.booleans(), now=st.booleans())
-    def remove(self, path: Names, recursive: bool, now: bool) -> None:
+    def remove(self, path: PathComponents, recursive: bool, now: bool) -> None:
         outcome = self.grid.remove(text(path), recursive=recursive, now=now)
         self.agree(outcome, self.model.remove, path, recursive, now=now)
 
     @rule(source=PATHS, goal=PATHS, replace=st.booleans())
-    def copy(self, source: Names, goal: Names, replace: bool) -> None:
+    def copy(self, source: PathComponents, goal: PathComponents, replace: bool) -> None:
         outcome = self.grid.copy(text(source), target=text(goal), replace=replace)
         self.agree(outcome, self.model.copy, source, goal, replace)
 
     @precondition(lambda self: self.model.files())
     @rule(data=st.data(), goal=PATHS)
-    def join(self, data: st.DataObject, goal: Names) -> None:
+    def join(self, data: st.DataObject, goal: PathComponents) -> None:
         """Concatenate files. A source may be repeated and may also be the target."""
         files = sorted(path for path, chunks in self.model.nodes.items() if chunks is not None)
         sources = data.draw(st.lists(st.sampled_from(files), min_size=2, max_size=3))
@@ -242,7 +242,7 @@ class Comparison(RuleBasedStateMachine):
         self.agree(outcome, self.model.write, goal, whole, True)
 
     @rule(source=PATHS, goal=PATHS, replace=st.booleans())
-    def rename(self, source: Names, goal: Names, replace: bool) -> None:
+    def rename(self, source: PathComponents, goal: PathComponents, replace: bool) -> None:
         outcome = self.grid.rename(text(source), text(goal), replace=replace)
         self.agree(outcome, self.model.rename, source, goal, replace)
 

@@ -63,7 +63,7 @@ class Silence(test_link.LinkCase):
 
     def test_long_answer(self) -> None:
         """The link stays up while a large response is sent slowly."""
-        self.network.weather("h", "c").bytes_per_second = 1e5
+        self.network.conditions("h", "c").bytes_per_second = 1e5
         nodes = [values_pb2.Node(path="x" * 1000)] * 3500
         self.answer("list", lambda _: head_pb2.Listing(nodes=nodes))
         asked = self.ask(timeout_seconds=100)

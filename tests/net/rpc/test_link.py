@@ -234,7 +234,7 @@ class Calls(LinkCase):
     def test_slow_uplink(self) -> None:
         """On a slow uplink, the timeout starts only when the request has been sent."""
         self.answer("list", lambda request: Deferred())
-        self.network.weather("c", "h").bytes_per_second = 20_000
+        self.network.conditions("c", "h").bytes_per_second = 20_000
         request = head_pb2.List(path="x" * 200_000)
         asked = Deferred.fromCoroutine(
             self.near.call(request, head_pb2.Listing, timeout_seconds=4.0)
@@ -247,7 +247,7 @@ class Calls(LinkCase):
 
     def test_partition_during_request(self) -> None:
         """A call times out if a partition stalls its request."""
-        self.network.weather("c", "h").bytes_per_second = 20_000
+        self.network.conditions("c", "h").bytes_per_second = 20_000
         request = head_pb2.List(path="x" * 200_000)
         asked = Deferred.fromCoroutine(
             self.near.call(request, head_pb2.Listing, timeout_seconds=4.0)
@@ -267,7 +267,7 @@ class Calls(LinkCase):
             **self.service.methods,
             "stat": Method(frozenset({Role.CLIENT}), _find),
         }
-        self.network.weather("h", "c").bytes_per_second = 20_000
+        self.network.conditions("h", "c").bytes_per_second = 20_000
         asked = self.ask(timeout_seconds=1.5)
         self.pass_time(0.1)
         stat = self.near.call(head_pb2.Stat(path="/"), values_pb2.Node, timeout_seconds=1.5)
@@ -477,7 +477,7 @@ class Transfers(TransferCase):
     def test_slow_peer_is_not_dropped(self) -> None:
         """A peer that keeps reading is not dropped, however slowly it reads."""
         self.serve(lambda caller: Deferred())
-        self.network.weather("c", "h").bytes_per_second = 5000
+        self.network.conditions("c", "h").bytes_per_second = 5000
         request = chunk_pb2.WriteChunk(chunk_id=b"c" * 16)
         exchange = self.near.open(request, timeout_seconds=10 * STALL_SECONDS)
         sent = Deferred.fromCoroutine(exchange.send(b"x" * 400_000))
