@@ -2,6 +2,6 @@
 
 from hypothesis import HealthCheck, settings
 
-# It goes by the clock on the wall, and other tests have the processors too.
+# The too_slow health check measures wall-clock time, and other tests share the CPUs.
 settings.register_profile("shared", suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile("shared")

@@ -15,7 +15,7 @@ DOCS = Path(__file__).parents[1] / "docs" / "formats.md"
 
 class Registry(SynchronousTestCase):
     def test_documented(self) -> None:
-        """The manual has each format with its versions, and who reads them."""
+        """The manual lists each format with its module, its versions and their releases."""
         text = DOCS.read_text()
         for one in FORMATS:
             import_module(one.defined_in)
@@ -28,7 +28,7 @@ class Registry(SynchronousTestCase):
             self.assertIn(f"| {one.what} | `{file}` | {versions} |", text)
 
     def test_levels(self) -> None:
-        """It has each level of the log with its state and release."""
+        """The manual lists each feature level with its schema version and release."""
         for level, release in RELEASES.items():
             state = STATE_OF_FIRST_LEVEL + level - 1
             self.assertRegex(DOCS.read_text(), rf"\n\| {level:d} \| {state} \|.*\| {release}\b")

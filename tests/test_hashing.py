@@ -1,4 +1,4 @@
-"""Digests of chunks and files."""
+"""Tests for the digests of chunks and files."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def chunk_of(data: bytes) -> Chunk:
 
 
 class ChunkHasherTests(SynchronousTestCase):
-    """Digests of a chunk as it streams by."""
+    """Computing a chunk's digests incrementally."""
 
     @given(
         length=st.sampled_from(LENGTHS),
@@ -48,7 +48,7 @@ class ChunkHasherTests(SynchronousTestCase):
     )
     @settings(max_examples=50, deadline=None, database=None)
     def test_any_split(self, length: int, cuts: list[int]) -> None:
-        """However the bytes are cut, the digests are those of the 64 KiB blocks."""
+        """The digests are those of the 64 KiB blocks, however the input is split."""
         data = content(length)
         edges = [0, *sorted(min(cut, length) for cut in cuts), length]
         hasher = ChunkHasher()
@@ -60,10 +60,10 @@ class ChunkHasherTests(SynchronousTestCase):
 
 
 class ShortTests(SynchronousTestCase):
-    """Digests of what is short, which is hashed in small pieces."""
+    """Digests of short data, which is hashed in small pieces."""
 
     def test_same(self) -> None:
-        """They are those of the whole."""
+        """Hashing in small pieces gives the same digests as hashing all at once."""
         for length in (0, 1, 1023, 1024, 1025, MAX_NARROW_BYTES, MAX_NARROW_BYTES + 1):
             data = content(length)
             self.assertEqual(digest_of(data), blake3(blake3(data).digest()).digest())
@@ -76,7 +76,9 @@ class FileDigestTests(SynchronousTestCase):
     """The digest of a file."""
 
     def test_by_its_definition(self) -> None:
-        """It is BLAKE3 over the digests of the chunks, and over nothing for an empty file."""
+        """A file's digest is BLAKE3 over its chunk digests, or over empty input for an empty
+        file.
+        """
         chunk_bytes = 100_000
         for length in (0, 1, chunk_bytes - 1, chunk_bytes, chunk_bytes + 1, 3 * chunk_bytes):
             data = content(length)
@@ -86,7 +88,7 @@ class FileDigestTests(SynchronousTestCase):
 
 
 class BlockVerifierTests(SynchronousTestCase):
-    """Checks of blocks against a chunk's digest."""
+    """Verifying blocks against a chunk's digest."""
 
     def setUp(self) -> None:
         self.data = content(200_001)
@@ -94,7 +96,7 @@ class BlockVerifierTests(SynchronousTestCase):
         self.digests = b"".join(block_digests(self.data))
 
     def test_good_blocks(self) -> None:
-        """Whole blocks pass, from wherever and however many, with the short last one."""
+        """Any range of intact blocks passes, including the short last block."""
         verifier = BlockVerifier(self.chunk, self.digests)
         for first in range(4):
             for last in range(first, 5):
@@ -102,7 +104,9 @@ class BlockVerifierTests(SynchronousTestCase):
                 verifier.check(first, view)
 
     def test_bad_blocks(self) -> None:
-        """A changed, shortened, lengthened or displaced block is refused by its number."""
+        """A changed, shortened, lengthened or misplaced block is rejected, and the error gives its
+        number.
+        """
         verifier = BlockVerifier(self.chunk, self.digests)
         changed = bytearray(self.data)
         changed[2 * BLOCK_BYTES] ^= 1
@@ -117,6 +121,6 @@ class BlockVerifierTests(SynchronousTestCase):
             self.assertIn(named, str(refused))
 
     def test_bad_digests(self) -> None:
-        """Block digests that do not make the chunk's digest are refused."""
+        """Block digests that do not hash to the chunk's digest are rejected."""
         for digests in (self.digests[:-1], self.digests + bytes(32), bytes(len(self.digests)), b""):
             self.assertRaises(IntegrityError, BlockVerifier, self.chunk, digests)

@@ -15,12 +15,15 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire import values_pb2 as wire
 
 RELEASED = Path(__file__).with_name("released_log_fields.txt")
-"""The fields that may be in the log of the last release, one a line; made anew for each release by
-``python -m tests.test_levels``."""
+"""The fields that the last release may write to its log, one per line. Regenerate the file for each
+release with ``python -m tests.test_levels``.
+"""
 
 
 def fields(kind: Descriptor, new: frozenset[str] = frozenset()) -> Iterator[str]:
-    """Of a message and of what it holds, as in `FIELDS`; nothing below those that are `new`."""
+    """Yield the names of a message's fields recursively, as in `FIELDS`, without descending into
+    `new`.
+    """
     for field in kind.fields:
         name = field.full_name.removeprefix("filegrid.wire.")
         yield name
@@ -30,7 +33,9 @@ def fields(kind: Descriptor, new: frozenset[str] = frozenset()) -> Iterator[str]
 
 class Fields(SynchronousTestCase):
     def test_each_has_a_level(self) -> None:
-        """What the log has got since the last release says from which level on it may be there."""
+        """Every log field added since the last release declares the feature level that it
+        requires.
+        """
         named = frozenset(FIELDS)
         released = {*RELEASED.read_text().split()}
         found = set(fields(journal.Entry.DESCRIPTOR, named - released))
@@ -40,7 +45,7 @@ class Fields(SynchronousTestCase):
 
 
 class Later(SynchronousTestCase):
-    """As if a field of the last level had come to files, deep in a command."""
+    """Feature gates, with a deeply nested field patched to require the latest level."""
 
     def setUp(self) -> None:
         self.patch(levels, "FIELDS", {"ChunkRef.digest": LATEST, "Command.note": LATEST})
@@ -50,26 +55,30 @@ class Later(SynchronousTestCase):
         publish = wire.Publish(path="/f", chunks=chunks)
         self.entry = journal.Entry(index=7, command=journal.Command(publish=publish))
 
-    def test_needed(self) -> None:
-        """Only what is set counts."""
+    def test_required_level(self) -> None:
+        """Only fields that are set raise the required level."""
         self.assertEqual(levels.required_level(self.entry), LATEST)
         self.entry.command.publish.chunks[0].ClearField("digest")
         self.assertEqual(levels.required_level(self.entry), Level.FIRST)
         note = journal.Command(note=journal.Note())
         self.assertEqual(levels.required_level(note), LATEST)
 
-    def test_left_out(self) -> None:
-        """A head applies what one of the log's level would, which does not know the field."""
+    def test_stripped(self) -> None:
+        """Fields above the log's level are stripped from a copy, so that every head applies the
+        same entry.
+        """
         before = self.entry.SerializeToString()
         earlier = levels.strip_to_level(self.entry, LATEST - 1)
         self.assertEqual(earlier.index, 7)
         self.assertEqual([one.id for one in earlier.command.publish.chunks], [b"1", b"2"])
         self.assertEqual([one.digest for one in earlier.command.publish.chunks], [b"", b""])
-        self.assertEqual(self.entry.SerializeToString(), before)  # others use it too
+        self.assertEqual(self.entry.SerializeToString(), before)  # the original is shared
         self.assertIs(levels.strip_to_level(self.entry, LATEST), self.entry)
 
-    def test_not_known(self) -> None:
-        """A later level, and a kind of change that nobody here knows, say what to install."""
+    def test_unsupported(self) -> None:
+        """A newer level or an unknown command raises UnsupportedVersion; for a level, the error
+        names the release to install.
+        """
         later = journal.RaiseLevel(level=LATEST + 1, release="9.9")
         entry = journal.Entry(index=7, command=journal.Command(raise_level=later))
         error = self.assertRaises(UnsupportedVersion, levels.check_entry_supported, entry)

@@ -1,4 +1,4 @@
-"""The LRU cache."""
+"""Tests for the LRU cache."""
 
 from hypothesis import given
 from hypothesis import strategies as st

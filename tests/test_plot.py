@@ -1,4 +1,4 @@
-"""The picture of a benchmark's figures."""
+"""Tests for the chart of benchmark results."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ DOCUMENT = {
 
 
 class PlotTests(SynchronousTestCase):
-    def test_figures_of_one_kind_stand_together(self) -> None:
+    def test_figures_are_grouped_by_kind(self) -> None:
         groups = grouped(list(spreads(DOCUMENT)))
         labels = {kind: [label for label, _ in bars] for kind, bars in groups.items()}
         self.assertEqual(
@@ -45,5 +45,5 @@ class PlotTests(SynchronousTestCase):
         self.assertLess(float(whisker.attrib["x1"]), bar_end)
         self.assertGreater(float(whisker.attrib["x2"]), bar_end)
 
-    def test_what_is_no_figure_is_left_out(self) -> None:
+    def test_other_values_are_ignored(self) -> None:
         self.assertEqual([one.path[-1] for one in spreads({"a": {"median": 1}, "b": "c"})], [])

@@ -9,15 +9,15 @@ from filegrid.auth.access_keys import make_key, signing_key
 
 class Signing(SynchronousTestCase):
     def test_published(self) -> None:
-        """The example of the "Signature Version 4" documentation."""
+        """The signing key matches the example in the "Signature Version 4" documentation."""
         secret_key = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY"
         self.assertEqual(
             signing_key(secret_key, "20120215", "us-east-1", "iam").hex(),
             "f4780e2d9f65fa895f9c67b32ce1baf0b0d8a43505a000a1a9e090d414db404d",
         )
 
-    def test_made(self) -> None:
-        """No two are alike, and nothing in them needs quoting."""
+    def test_generated_keys(self) -> None:
+        """Generated keys are unique and contain no characters that need quoting."""
         one, other = make_key("ada"), make_key("ada")
         self.assertNotEqual(one.access_key, other.access_key)
         self.assertNotEqual(one.secret_key, other.secret_key)

@@ -19,7 +19,7 @@ def secret(number: int) -> bytes:
 
 
 def keys(period: int, newest: int) -> TicketKeyring:
-    """As the heads have them when so many secrets have been made."""
+    """Return the keyring that the heads hold after generating `newest` secrets."""
     numbers = range(max(1, newest - 2), newest + 1)
     return TicketKeyring(period=period, newest=newest, secrets=tuple(map(secret, numbers)))
 
@@ -35,8 +35,8 @@ class Tickets(SynchronousTestCase):
         refused = self.assertRaises(TicketRefused, held.check, ticket, what, name)
         return str(refused)
 
-    def test_opens(self) -> None:
-        """It opens one thing to one client, and tells how late it is."""
+    def test_scope(self) -> None:
+        """A ticket is valid for one object and one client, and checking it returns its period."""
         self.assertEqual(self.keys.check(self.ticket, CHUNK, "ann"), 7)
         self.assertIn("another client", self.refusal(self.keys, self.ticket, name="bob"))
         self.assertIn(
@@ -48,15 +48,19 @@ class Tickets(SynchronousTestCase):
         )
         self.assertIn("is missing", self.refusal(self.keys, b""))
 
-    def test_ends(self) -> None:
-        """It is good in its own period, the next, and earlier ones, where a server is behind."""
+    def test_expiry(self) -> None:
+        """A ticket is valid in its own period and the next, and in earlier periods on a server that
+        lags.
+        """
         for period in (1, 7, 8):
             self.keys.check(self.ticket, CHUNK, "ann")
             self.assertEqual(replace(self.keys, period=period).check(self.ticket, CHUNK, "ann"), 7)
         self.assertIn("has expired", self.refusal(replace(self.keys, period=9), self.ticket))
 
     def test_secrets(self) -> None:
-        """The last one is not used yet: who has heard of no later one knows that in use."""
+        """The newest secret does not sign tickets yet, so a server that is one secret behind can
+        still verify them.
+        """
         for newest in (3, 4):
             keys(period=7, newest=newest).check(self.ticket, CHUNK, "ann")
         self.assertIn("has expired", self.refusal(keys(period=7, newest=5), self.ticket))
@@ -65,15 +69,15 @@ class Tickets(SynchronousTestCase):
         self.assertRaises(Unavailable, behind.check, self.ticket, CHUNK, "ann")
 
     def test_first_secret(self) -> None:
-        """As long as there is only one it is used."""
+        """If there is only one secret, it signs tickets."""
         first = keys(period=1, newest=1)
         ticket = first.maker("ann")(CHUNK)
         first.check(ticket, CHUNK, "ann")
         keys(period=2, newest=3).check(ticket, CHUNK, "ann")
 
     @given(st.integers(0, 23), st.integers(1, 255))
-    def test_made_up(self, place: int, change: int) -> None:
-        """Whatever bit is another one, it opens nothing."""
+    def test_tampered(self, place: int, change: int) -> None:
+        """A ticket with any byte changed is rejected."""
         made_up = bytearray(self.ticket)
         made_up[place] ^= change
         with self.assertRaises((TicketRefused, Unavailable)):

@@ -1,4 +1,6 @@
-"""Machines with a fault planted in each: what must break when a rule is switched off."""
+"""Election state machines that each disable one safety rule, to show that the invariant checks
+detect it.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +16,7 @@ from filegrid.election.table import State
 
 
 class VotesBeforeStoring(Bully):
-    """Sends its vote while that is still on its way to the disk."""
+    """A member that sends its vote before the vote is durable."""
 
     def _vote(self, message: VoteRequest) -> None:
         super()._vote(message)
@@ -23,14 +25,16 @@ class VotesBeforeStoring(Bully):
 
 
 class IgnoresLogs(Bully):
-    """Votes for whoever asks, whatever is missing in its log."""
+    """A member that votes for any candidate, even one whose log lacks entries."""
 
     def _would_vote(self, epoch: int, log: LogPosition) -> bool:
         return super()._would_vote(epoch, max(log, self.log))
 
 
 class CountsFromReceipt(Bully):
-    """Lets a grant run from when it arrived, not from when the renewal was sent."""
+    """A leader that counts a lease from the arrival of the grant, not from the sending of the
+    renewal.
+    """
 
     def _extend(self, message: LeaseGrant) -> None:
         super()._extend(message)
@@ -39,7 +43,7 @@ class CountsFromReceipt(Bully):
 
 
 class CountsItsOwnLease(Bully):
-    """Takes each grant for as long as its own lease is, however the grantor is set."""
+    """A leader that assumes every grant lasts as long as its own configured lease."""
 
     def _extend(self, message: LeaseGrant) -> None:
         super()._extend(replace(message, lease_seconds=self._timing.lease_seconds))
@@ -51,7 +55,7 @@ class _Forgetful(Abstention):
 
 
 class VotesAgainstGrants(Bully):
-    """Votes while the lease that it granted still runs."""
+    """A member that votes while a lease that it granted is still valid."""
 
     def __init__(self, me: Member, *, now: float, **rest: Any) -> None:
         super().__init__(me, now=now, **rest)
@@ -59,7 +63,7 @@ class VotesAgainstGrants(Bully):
 
 
 class VotesAfterStart(Bully):
-    """Does not wait for what it may have granted before it was started."""
+    """A member that does not wait for leases granted before its restart to expire."""
 
     def __init__(self, me: Member, **rest: Any) -> None:
         super().__init__(me, **rest)
@@ -67,7 +71,7 @@ class VotesAfterStart(Bully):
 
 
 class TrustsClocks(Bully):
-    """Abstains as long as the leader counts, as if all clocks went alike."""
+    """A member that abstains for exactly one lease, with no allowance for clock drift."""
 
     def __init__(self, me: Member, *, now: float, **rest: Any) -> None:
         super().__init__(me, now=now, **rest)
@@ -82,14 +86,14 @@ class _Plurality(Membership):
 
 
 class CountsHalves(Bully):
-    """Takes one short of a majority for one."""
+    """A member whose quorum is one vote short of a majority."""
 
     def __init__(self, me: Member, *, membership: Membership, **rest: Any) -> None:
         super().__init__(me, membership=_Plurality(membership.voters), **rest)
 
 
 class ServesWithoutLease(Bully):
-    """Believes that it leads until it hears otherwise."""
+    """A leader that keeps serving without checking its lease."""
 
     def may_serve(self, now: float) -> bool:
         return self.state is State.LEADING

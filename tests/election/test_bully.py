@@ -1,4 +1,4 @@
-"""Playbooks of one member: what goes in, and all that comes out."""
+"""Tests that feed events to one election member and check every effect that it produces."""
 
 from __future__ import annotations
 
@@ -52,12 +52,14 @@ WIPED_B = Member("b", b"2")
 THREE = Membership(frozenset((A, B, C)))
 LOG = LogPosition(4, 10)
 TIMING = Timing(lease_seconds=8.0, clock_rate_bound=1.225)
-"""Grants last 9.8 seconds, and 0.2 after that one stands."""
+"""Grants last 9.8 seconds, and a member stands for election 0.2 seconds after that. Replies are
+awaited for 1 second, and the lease is renewed every 2.
+"""
 """Grants last 10 seconds, replies take 1, a candidate defers for 8.75, renewals come every 2."""
 
 
 class MemberTestCase(SynchronousTestCase):
-    """Drives member B, which started at 0 in epoch 4."""
+    """Base class that drives member B, which started at time 0 in epoch 4."""
 
     def setUp(self) -> None:
         self.make()
@@ -93,14 +95,14 @@ class MemberTestCase(SynchronousTestCase):
         self.assert_state(State.STANDING, wake_at=now + 1)
 
     def run_for(self, now: float = 10.0) -> None:
-        """Backed by A, B votes for itself in epoch 5."""
+        """Make B vote for itself in epoch 5, after a pre-vote from A."""
         self.stand(now)
         self.hear(A, PreVote(5), now)
         self.expect(Tick(), now + 1, Store(Ballot(5, B)))
         self.assert_state(State.CANDIDATE, wake_at=math.inf)
 
     def lead(self) -> None:
-        """B leads epoch 5 from 11 on."""
+        """Make B the leader of epoch 5 at time 11."""
         self.run_for()
         request = VoteRequest(5, LOG)
         self.expect(Stored(Ballot(5, B)), 11.0, Send(A, request), Send(C, request))
@@ -109,7 +111,7 @@ class MemberTestCase(SynchronousTestCase):
         self.assert_state(State.LEADING, wake_at=13.0)
 
     def follow(self, now: float = 1.0) -> None:
-        """B follows C in epoch 5."""
+        """Make B follow C in epoch 5."""
         self.hear(C, Coordinator(5, 1, 0), now, Store(Ballot(5)))
         grant = Send(C, LeaseGrant(5, 1, 8.0))
         self.expect(Stored(Ballot(5)), now, Follow(C, 5), grant)
@@ -117,10 +119,12 @@ class MemberTestCase(SynchronousTestCase):
 
 
 class StandingTests(MemberTestCase):
-    """From silence to the lead."""
+    """Standing for election when there is no leader."""
 
     def test_waits_after_start(self) -> None:
-        """A member that was started neither stands nor backs anybody for one whole grant (R5)."""
+        """After a start, a member neither stands nor supports a candidate for the length of one
+        grant (R5).
+        """
         self.assert_state(State.FOLLOWING, wake_at=10.0)
         self.expect(Tick(), 9.9)
         self.hear(C, Election(5, LOG, 0), 1.0)
@@ -128,18 +132,20 @@ class StandingTests(MemberTestCase):
         self.stand(10.0)
 
     def test_elected(self) -> None:
-        """Elections, backing, the stored vote, requests, votes: then it leads."""
+        """A member becomes leader after a pre-vote, storing its own vote, and collecting a majority
+        of votes.
+        """
         self.lead()
         self.assertEqual((self.bully.epoch, self.bully.leader), (5, B))
 
     def test_all_replied(self) -> None:
-        """When everybody has replied there is nothing to wait for."""
+        """The pre-vote ends early once every member has replied."""
         self.stand()
         self.hear(A, PreVote(5), 10.1)
         self.hear(C, PreVote(5), 10.2, Store(Ballot(5, B)))
 
     def test_cut_off(self) -> None:
-        """Without a majority behind it a member raises no epoch, and asks again later (R6)."""
+        """Without a pre-vote majority, a member keeps its epoch and tries again later (R6)."""
         self.stand()
         self.expect(Tick(), 11.0)
         self.assert_state(State.FOLLOWING)
@@ -148,7 +154,9 @@ class StandingTests(MemberTestCase):
         self.stand(self.bully.wake_at)
 
     def test_defers_once(self) -> None:
-        """One above that answered is waited for, once; then a majority is enough at once (R6)."""
+        """A member defers once to a higher-ranked member that answered; after that a majority
+        suffices at once (R6).
+        """
         self.stand()
         self.hear(A, PreVote(5), 10.1)
         self.hear(C, Answer(5), 10.2)
@@ -159,8 +167,27 @@ class StandingTests(MemberTestCase):
         self.hear(C, Answer(5), now)
         self.hear(A, PreVote(5), now, Store(Ballot(5, B)))
 
-    def test_insists_and_is_backed(self) -> None:
-        """One above that would vote all the same does so for one that has waited."""
+    def test_stands_again_if_log_grew(self) -> None:
+        """An answer to an outdated rank starts a new pre-vote, or two members could both defer."""
+        self.stand()
+        self.bully.log = longer = LogPosition(4, 11)
+        election = Election(5, longer, 0)
+        self.hear(C, Answer(5), 10.1, Send(A, election), Send(C, election))
+        self.assert_state(State.STANDING)
+        self.hear(C, Answer(5), 10.2)
+        self.assert_state(State.DEFERRING)
+
+    def test_resigned_leader_is_not_awaited(self) -> None:
+        """A leader that released its lease and named no successor need not reply to a pre-vote."""
+        self.bully.handle(Received(A, Renewal(4, 1, 0)), 1.0)
+        self.hear(A, Release(4, None), 2.0)
+        self.stand(20.0)
+        self.hear(C, PreVote(5), 20.1, Store(Ballot(5, B)))
+
+    def test_backed_by_higher_member_after_deferring(self) -> None:
+        """After a candidate has deferred, the support of a higher-ranked member counts as a
+        pre-vote.
+        """
         self.stand()
         self.hear(C, Answer(5, backs=True), 10.2)
         now = self.bully.wake_at
@@ -168,20 +195,20 @@ class StandingTests(MemberTestCase):
         self.hear(C, Answer(5, backs=True), now, Store(Ballot(5, B)))
 
     def test_unreachable(self) -> None:
-        """No reply is awaited of a leader whose link is gone; a majority is needed all the same."""
+        """A candidate does not wait for an unreachable member, but still needs a majority."""
         self.stand()
         self.expect(Unreachable(A), 10.1)
         self.hear(C, PreVote(5), 10.2, Store(Ballot(5, B)))
 
-    def test_nobody_reachable(self) -> None:
-        """Alone a member raises no epoch."""
+    def test_all_unreachable(self) -> None:
+        """An isolated member does not raise its epoch."""
         self.stand()
         self.expect(Unreachable(A), 10.1)
         self.expect(Unreachable(C), 10.1)
         self.assert_state(State.STANDING)
 
     def test_late_replies(self) -> None:
-        """Replies to another election, and those of wiped members, count for nothing (R2)."""
+        """Replies to another election and replies from wiped members are ignored (R2)."""
         self.stand()
         for sender, reply in ((C, Answer(4)), (A, PreVote(4)), (WIPED_B, PreVote(5))):
             self.hear(sender, reply, 10.1)
@@ -191,7 +218,9 @@ class StandingTests(MemberTestCase):
         self.assert_state(State.FOLLOWING)
 
     def test_votes_count_after_own(self) -> None:
-        """No vote helps before one's own is stored, nor one of another epoch or stranger (R2)."""
+        """Votes are ignored before the candidate's own is stored, and if they are from another
+        epoch or a non-member (R2).
+        """
         self.run_for()
         self.hear(A, Vote(5), 11.1)
         self.make()
@@ -205,8 +234,8 @@ class StandingTests(MemberTestCase):
         self.expect(Tick(), 12.5)
         self.assert_state(State.FOLLOWING)
 
-    def test_above_what_others_know(self) -> None:
-        """After it heard of a later epoch the next election is above that."""
+    def test_stands_above_known_epoch(self) -> None:
+        """A member that learns of a later epoch stands for the epoch after that one."""
         self.stand()
         self.hear(A, Stale(9), 10.1)
         self.expect(Tick(), 11.0)
@@ -222,17 +251,21 @@ class StandingTests(MemberTestCase):
 
 
 class VotingTests(MemberTestCase):
-    """What others are told, and who gets the vote."""
+    """Replying to candidates and granting votes."""
 
-    def test_answers_one_below(self) -> None:
-        """One below is told to wait and is backed, and whoever is above it stands itself."""
+    def test_answers_lower_ranked_candidate(self) -> None:
+        """A member asks a lower-ranked candidate to defer, offers its support, and stands
+        itself.
+        """
         stands = Election(5, LOG, 0)
         effects = (Send(A, Answer(5, backs=True)), Send(A, stands), Send(C, stands))
         self.hear(A, Election(5, LOG, 0), 20.0, *effects)
         self.assert_state(State.STANDING)
 
     def test_order(self) -> None:
-        """The order is that of the log, then priority, then name; a longer log is not backed."""
+        """Rank is decided by log, then priority, then name. A candidate with a shorter log gets no
+        support.
+        """
         above, below = Send(A, PreVote(5)), Send(A, Answer(5, backs=True))
         cases = (
             (LogPosition(5, 1), -1, above),
@@ -247,16 +280,17 @@ class VotingTests(MemberTestCase):
             self.make()
             effects = self.bully.handle(Received(A, Election(5, log, priority)), 20.0)
             self.assertEqual(effects[0], reply)
-            self.assertEqual(len(effects) > 1, reply is not above)  # whoever is above stands
+            # the higher-ranked member stands
+            self.assertEqual(len(effects) > 1, reply is not above)
 
-    def test_answers_shortly_before_it_is_free(self) -> None:
-        """While it will be free in time to stand it answers; before that it keeps still."""
+    def test_answers_shortly_before_abstention_ends(self) -> None:
+        """An abstaining member answers a candidate only if it will soon be free to stand itself."""
         self.hear(A, Election(5, LOG, 0), 4.9)
         self.hear(A, Election(5, LOG, 0), 7.5, Send(A, Answer(5)))
         self.assert_state(State.FOLLOWING)
 
     def test_stores_then_votes(self) -> None:
-        """A vote is said once it is stored; asked again it is said again."""
+        """A vote is sent only after it is stored, and is sent again on a repeated request."""
         request = VoteRequest(5, LOG)
         self.hear(C, request, 20.0, Store(Ballot(5, C)))
         self.assert_state(State.FOLLOWING, wake_at=math.inf)
@@ -268,7 +302,9 @@ class VotingTests(MemberTestCase):
         self.assert_state(State.FOLLOWING, wake_at=20.0 + TIMING.patience_seconds)
 
     def test_once_an_epoch(self) -> None:
-        """There is no second vote in an epoch, none in an older one, none for a shorter log."""
+        """A member does not vote twice in an epoch, in an older epoch, or for a candidate with a
+        shorter log.
+        """
         self.make(ballot=Ballot(5, C))
         self.hear(A, VoteRequest(5, LOG), 20.0, Send(A, Stale(5)))
         self.hear(A, VoteRequest(4, LOG), 20.0, Send(A, Stale(5)))
@@ -276,7 +312,9 @@ class VotingTests(MemberTestCase):
         self.hear(C, VoteRequest(5, LOG), 20.0, Send(C, Vote(5)))
 
     def test_not_against_a_lease(self) -> None:
-        """While a grant runs its leader alone may have the vote, above its epoch (R5)."""
+        """While a granted lease is valid, only its leader can get a vote, and only for a later
+        epoch (R5).
+        """
         self.follow(20.0)
         self.hear(A, VoteRequest(6, LOG), 29.7)
         self.hear(A, Election(6, LOG, 1), 29.7)
@@ -286,7 +324,9 @@ class VotingTests(MemberTestCase):
         self.hear(A, VoteRequest(6, LOG), 30.0, Store(Ballot(6, A)))
 
     def test_without_a_vote(self) -> None:
-        """One in another incarnation than the configured one neither stands nor grants (R2)."""
+        """A member whose incarnation is not the configured one neither stands nor grants leases
+        (R2).
+        """
         self.make(Membership(frozenset((A, WIPED_B, C))))
         self.assert_state(State.PASSIVE, wake_at=math.inf)
         self.hear(C, Coordinator(5, 1, 0), 20.0, Follow(C, 5))
@@ -299,8 +339,10 @@ class VotingTests(MemberTestCase):
         self.expect(Stored(Ballot(5)), 22.0, Follow(C, 5), Send(C, LeaseGrant(5, 3, 8.0)))
         self.assertTrue(self.bully.obeys(C, 5))
 
-    def test_named_by_others(self) -> None:
-        """One that has not heard yet that it has a vote gives it: whoever asks has heard (R2)."""
+    def test_votes_before_learning_that_it_is_a_voter(self) -> None:
+        """A member that does not yet know that it is a voter still votes, since the candidate's log
+        lists it (R2).
+        """
         self.make(Membership(frozenset((A, WIPED_B, C))))
         lower = LogPosition(4, 9)
         self.hear(A, Election(6, lower, 0), 20.0)
@@ -315,10 +357,12 @@ class VotingTests(MemberTestCase):
 
 
 class LeadingTests(MemberTestCase):
-    """The lease, and its ends."""
+    """Holding and losing the leader's lease."""
 
     def test_serves_on_grants(self) -> None:
-        """It serves for one lease from when it sent what a majority granted (R5)."""
+        """A leader serves for one lease from the time it sent a renewal that a majority granted
+        (R5).
+        """
         self.lead()
         self.assertFalse(self.bully.may_serve(11.0))
         self.hear(A, LeaseGrant(5, 1), 12.9)
@@ -330,14 +374,16 @@ class LeadingTests(MemberTestCase):
         self.assertTrue(self.bully.may_serve(20.9))
 
     def test_counts_voters_only(self) -> None:
-        """Grants of other epochs, wiped members and strangers do not count (R2)."""
+        """Grants from other epochs, wiped members and non-members do not count (R2)."""
         self.lead()
         for sender, epoch in ((A, 4), (WIPED_B, 5), (D, 5), (Member("a", b"2"), 5)):
             self.hear(sender, LeaseGrant(epoch, 1), 11.5)
         self.assertFalse(self.bully.may_serve(11.5))
 
     def test_paused(self) -> None:
-        """One that was paused past its lease steps down before it takes in anything else (R5)."""
+        """A leader that was paused beyond its lease steps down before it handles any other event
+        (R5).
+        """
         self.lead()
         self.hear(A, LeaseGrant(5, 1), 11.5)
         stepped = StepDown(5, "a majority did not renew its lease")
@@ -346,26 +392,28 @@ class LeadingTests(MemberTestCase):
         self.assertFalse(self.bully.may_serve(18.0))
 
     def test_never_granted(self) -> None:
-        """One that gets no grants votes for nobody for one lease; then it is as all others."""
+        """A leader that gets no grants refuses to vote for one lease, then steps down and votes
+        normally.
+        """
         self.lead()
         self.hear(A, VoteRequest(6, LOG), 18.9)
         stepped = StepDown(5, "a majority did not renew its lease")
         self.hear(A, VoteRequest(6, LOG), 19.0, stepped, Store(Ballot(6, A)))
 
     def test_another_was_elected(self) -> None:
-        """It follows whoever was elected after it."""
+        """A leader follows the leader of a later epoch."""
         self.lead()
         stepped = StepDown(5, "another member was elected")
         self.hear(C, Coordinator(7, 1, 0), 12.0, stepped, Store(Ballot(7)))
         self.expect(Stored(Ballot(7)), 12.0, Follow(C, 7), Send(C, LeaseGrant(7, 1, 8.0)))
 
     def test_two_in_one_epoch(self) -> None:
-        """Two leaders of one epoch are a broken invariant, and nothing goes on from there."""
+        """Two leaders in one epoch violate an invariant and raise AssertionError."""
         self.lead()
         self.assertRaises(AssertionError, self.bully.handle, Received(C, Renewal(5, 1, 0)), 12.0)
 
     def test_overtaken(self) -> None:
-        """A voter in a later epoch makes it stand again above that, for a stranger it does not."""
+        """A leader stands again if a voter reports a later epoch, but not if a non-member does."""
         self.lead()
         self.hear(D, Stale(8), 12.0)
         self.hear(C, Stale(5), 12.0)
@@ -373,7 +421,9 @@ class LeadingTests(MemberTestCase):
         self.stand(12.0, epoch=9)
 
     def test_found_unfit(self) -> None:
-        """A verdict on it in its epoch ends its term and its lease; a stale one does not (R6)."""
+        """A verdict against the leader in its current epoch ends its term and releases its lease; a
+        stale verdict does not (R6).
+        """
         self.lead()
         self.expect(Suspect(B, 4), 12.0)
         self.expect(Suspect(A, 5), 12.0)
@@ -383,7 +433,9 @@ class LeadingTests(MemberTestCase):
         self.assert_state(State.FOLLOWING, wake_at=12.0 + TIMING.rest_seconds)
 
     def test_hands_over(self) -> None:
-        """A preferred voter that asks is passed on, and the lead handed over releases the lease."""
+        """The leader accepts a transfer request from a higher-priority voter, and releases its
+        lease on handover.
+        """
         self.lead()
         self.hear(C, TransferLeadership(5, 0), 12.0)
         self.hear(C, TransferLeadership(4, 1), 12.0)
@@ -395,7 +447,7 @@ class LeadingTests(MemberTestCase):
         self.hear(C, VoteRequest(6, LOG), 12.1, Store(Ballot(6, C)))
 
     def test_loses_its_vote(self) -> None:
-        """A leader that is taken out of the configuration stops, and releases its lease."""
+        """A leader that is removed from the voters steps down and releases its lease."""
         self.lead()
         stepped, release = StepDown(5, "it is no longer a voter"), Release(5, None)
         without = Membership(frozenset((A, C)))
@@ -404,10 +456,12 @@ class LeadingTests(MemberTestCase):
 
 
 class FollowingTests(MemberTestCase):
-    """Under another leader."""
+    """Following another leader."""
 
     def test_grants(self) -> None:
-        """A new epoch is stored, then granted and obeyed; renewals wait for no disk (R5)."""
+        """A follower stores a new epoch before it grants the lease and obeys the leader; renewals
+        need no disk write (R5).
+        """
         self.hear(C, Coordinator(5, 1, 0), 1.0, Store(Ballot(5)))
         self.assertFalse(self.bully.obeys(C, 5))
         self.hear(C, Renewal(5, 2, 0), 1.5)
@@ -416,15 +470,15 @@ class FollowingTests(MemberTestCase):
         self.hear(C, Renewal(5, 3, 0), 3.0, Send(C, LeaseGrant(5, 3, 8.0)))
         self.assert_state(State.FOLLOWING, wake_at=13.0)
 
-    def test_refuses_the_past(self) -> None:
-        """A leader of an older epoch is told so, and not obeyed."""
+    def test_rejects_older_epoch(self) -> None:
+        """A leader of an older epoch gets a Stale reply and is not obeyed."""
         self.follow()
         self.hear(A, Renewal(4, 9, 0), 2.0, Send(A, Stale(5)))
         self.assertFalse(self.bully.obeys(A, 4))
         self.assertEqual(self.bully.leader, C)
 
     def test_obeys_until_it_votes(self) -> None:
-        """From when a vote is decided the old leader's entries are acknowledged no more."""
+        """A follower stops acknowledging the old leader's entries as soon as it decides to vote."""
         self.follow()
         self.hear(A, VoteRequest(6, LOG), 11.0, Store(Ballot(6, A)))
         self.assertFalse(self.bully.obeys(C, 5))
@@ -433,7 +487,9 @@ class FollowingTests(MemberTestCase):
         self.assertFalse(self.bully.obeys(C, 5))
 
     def test_verdict(self) -> None:
-        """A suspected leader gets no more grants in that epoch, and is left when those end (R6)."""
+        """A follower stops granting leases to a suspect leader in that epoch, and stands when the
+        last grant expires (R6).
+        """
         self.follow(1.0)
         self.expect(Suspect(C, 4), 2.0)
         self.hear(C, Renewal(5, 2, 0), 3.0, Send(C, LeaseGrant(5, 2, 8.0)))
@@ -443,8 +499,10 @@ class FollowingTests(MemberTestCase):
         self.stand(13.0, epoch=6)
         self.hear(C, Coordinator(7, 1, 0), 13.5, Store(Ballot(7)))
 
-    def test_verdict_of_few(self) -> None:
-        """A leader that outlives a verdict is followed again: a majority goes on with it."""
+    def test_leader_survives_verdict(self) -> None:
+        """A follower resumes granting leases to a leader that keeps its majority after a
+        verdict.
+        """
         self.follow(1.0)
         self.expect(Suspect(C, 5), 2.0)
         ends_at = 2.0 + TIMING.rest_seconds
@@ -460,14 +518,16 @@ class FollowingTests(MemberTestCase):
         self.hear(C, PreVote(6), 21.1, Store(Ballot(6, B)))
 
     def test_handed_over_to_after_a_vote(self) -> None:
-        """The target stands at once also where it just left the way to that very leader."""
+        """The target of a handover stands at once, even if it had just yielded to that leader."""
         self.follow(20.0)
         self.bully._rests_until = 99.0
         election = Election(6, LOG, 0)
         self.hear(C, Release(5, B), 21.0, Send(A, election), Send(C, election))
 
-    def test_gives_way(self) -> None:
-        """The others give the target time; a release of something else changes nothing."""
+    def test_yields_to_handover_target(self) -> None:
+        """Other members give the handover target time to stand, and ignore a release from another
+        leader or epoch.
+        """
         self.follow(20.0)
         self.hear(C, Release(4, A), 21.0)
         self.hear(A, Release(5, A), 21.0)
@@ -477,7 +537,7 @@ class FollowingTests(MemberTestCase):
         self.hear(A, VoteRequest(6, LOG), 21.1, Store(Ballot(6, A)))
 
     def test_claims(self) -> None:
-        """Only a preferred member asks its leader for the lead."""
+        """Only a preferred member requests leadership from its leader."""
         self.follow()
         self.expect(Claim(), 2.0)
         self.make(priority=1)

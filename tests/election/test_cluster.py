@@ -1,4 +1,6 @@
-"""Whole clusters under faults, from seeds: what they promise, and that the checkers would see."""
+"""Seeded fault-injection tests of whole election clusters, and of the invariant checks
+themselves.
+"""
 
 from __future__ import annotations
 
@@ -17,11 +19,13 @@ from tests.election.invariants import Broken
 
 STORMS = 100
 MAX_STORMS = 400
-"""By then a planted fault has been seen several times over."""
+"""Enough runs to detect each planted bug several times."""
 
 
 class StormTests(SynchronousTestCase):
-    """Losses, delays, repetitions, cuts, pauses, crashes, wiped disks, verdicts, uneven clocks."""
+    """Runs with lost, delayed and duplicated messages, partitions, pauses, crashes, wiped disks,
+    verdicts and clock drift.
+    """
 
     def endure(self, size: int) -> None:
         clusters = [endure(seed, size) for seed in range(STORMS)]
@@ -29,19 +33,26 @@ class StormTests(SynchronousTestCase):
         self.assertGreater(max(c.promises.commits_longest for c in clusters), 40)
 
     def test_three(self) -> None:
-        """Three members keep every promise, and the highest is elected in the calm."""
+        """Three members keep every invariant, and elect the highest-ranked member once the faults
+        end.
+        """
         self.endure(3)
 
     def test_five(self) -> None:
-        """So do five."""
+        """Five members keep every invariant, and elect the highest-ranked member once the faults
+        end.
+        """
         self.endure(5)
 
 
 class MutantTests(SynchronousTestCase):
-    """Each rule is there for a reason: without it some storm breaks a promise."""
+    """Every safety rule is necessary: without it, some run violates an invariant."""
 
     def assert_breaks(self, mutant: type[Bully], promise: str, first_seed: int = 0) -> None:
-        """:param first_seed: one that shows it at once, as long as nothing else changes."""
+        """Assert that `mutant` violates the invariant whose message contains `promise`.
+
+        :param first_seed: a seed known to show the violation at once, until the simulation changes.
+        """
         for seed in range(first_seed, first_seed + MAX_STORMS):
             try:
                 endure(seed, 3 if seed % 2 else 5, mutant)
@@ -49,51 +60,55 @@ class MutantTests(SynchronousTestCase):
                 if promise in str(broken):
                     return
             except AssertionError:
-                continue  # the machine saw it itself
+                continue  # the state machine's own assertion caught it
         self.fail(f"no storm breaks {mutant.__name__}")
 
     def test_votes_before_storing(self) -> None:
-        """A vote that is sent too early is one that a crash may undo."""
+        """A vote sent before it is stored is detected, since a crash could undo it."""
         self.assert_breaks(mutants.VotesBeforeStoring, "is said before it is stored")
 
     def test_ignores_logs(self) -> None:
-        """A vote for a log that lacks a part loses what was acknowledged."""
+        """Voting for a candidate with an incomplete log loses committed entries."""
         self.assert_breaks(mutants.IgnoresLogs, "lacks what epoch", 71)
 
     def test_counts_from_receipt(self) -> None:
-        """A leader that counts from the receipt of a grant serves beside the next one (R5)."""
+        """Counting a lease from the receipt of a grant lets two leaders serve at once (R5)."""
         self.assert_breaks(mutants.CountsFromReceipt, "two serve at once", 51)
 
     def test_counts_its_own_lease(self) -> None:
-        """So does one that is set to a longer lease than those who grant it (R5)."""
+        """Assuming a longer lease than the followers granted lets two leaders serve at once
+        (R5).
+        """
         self.assert_breaks(mutants.CountsItsOwnLease, "two serve at once", 55)
 
     def test_votes_against_grants(self) -> None:
-        """A vote while a grant runs elects a second leader (R5)."""
+        """Voting while a granted lease is valid elects a second leader (R5)."""
         self.assert_breaks(mutants.VotesAgainstGrants, "two serve at once", 54)
 
     def test_votes_after_start(self) -> None:
-        """So does one just after a start, when grants were forgotten (R5)."""
+        """Voting right after a restart, when earlier grants are forgotten, elects a second leader
+        (R5).
+        """
         self.assert_breaks(mutants.VotesAfterStart, "two serve at once")
 
     def test_trusts_clocks(self) -> None:
-        """So does abstaining only as long as the leader counts, on a faster clock (R5)."""
+        """Abstaining with no allowance for clock drift elects a second leader (R5)."""
         self.assert_breaks(mutants.TrustsClocks, "two serve at once", 124)
 
     def test_counts_halves(self) -> None:
-        """Less than a majority elects two in one epoch."""
+        """A quorum smaller than a majority elects two leaders in one epoch."""
         self.assert_breaks(mutants.CountsHalves, "two are elected")
 
     def test_serves_without_lease(self) -> None:
-        """A leader that does not look at its lease serves beside the next one (R5)."""
+        """A leader that ignores its lease serves at the same time as its successor (R5)."""
         self.assert_breaks(mutants.ServesWithoutLease, "two serve at once")
 
 
 class CalmTests(SynchronousTestCase):
-    """One fault at a time, in good weather."""
+    """Single faults in an otherwise healthy cluster."""
 
     def cluster(self, size: int = 3) -> tuple[Cluster, Node]:
-        """One with a leader, and its leader."""
+        """Return a cluster that has elected a leader, and that leader."""
         cluster = Cluster(5, size)
         cluster.conditions = replace(CALM, busy=0.0)
         cluster.run(8 * LEASE_SECONDS)
@@ -102,7 +117,7 @@ class CalmTests(SynchronousTestCase):
         return cluster, leader
 
     def others(self, cluster: Cluster, leader: Node) -> list[Node]:
-        """The lowest first."""
+        """Return the nodes other than `leader`, lowest rank first."""
         nodes = [node for node in cluster.nodes if node is not leader]
         return sorted(nodes, key=lambda n: Rank(n.bully.log, n.priority, n.member.name))
 
@@ -112,7 +127,9 @@ class CalmTests(SynchronousTestCase):
             cluster.cut |= {(here, there)} if hears else {(here, there), (there, here)}
 
     def test_cut_off(self) -> None:
-        """One that is cut off raises no epoch, not even its own, and returns to its leader (R6)."""
+        """A partitioned member raises no epoch, not even its own, and rejoins its leader afterward
+        (R6).
+        """
         cluster, leader = self.cluster()
         epoch = leader.bully.epoch
         cut_off = self.others(cluster, leader)[1]
@@ -126,7 +143,9 @@ class CalmTests(SynchronousTestCase):
         self.assertEqual({node.bully.epoch for node in cluster.nodes}, {epoch})
 
     def test_highest_is_not_heard(self) -> None:
-        """A highest member that hears but cannot be heard does not block the rest (R6)."""
+        """A highest-ranked member that can receive but not send does not block the election
+        (R6).
+        """
         cluster, leader = self.cluster(5)
         highest = self.others(cluster, leader)[-1]
         self.cut(cluster, highest, hears=True)
@@ -135,8 +154,9 @@ class CalmTests(SynchronousTestCase):
         self.assertIsNot(cluster.serving(), highest)
 
     def test_shorter_lease(self) -> None:
-        """Those that are started anew with a shorter lease elect nobody as long as the one lasts
-        that they had granted before (R5)."""
+        """Members restarted with a shorter lease elect no leader until the longer lease that they
+        granted earlier has expired (R5).
+        """
         cluster, leader = self.cluster()
         self.cut(cluster, leader, hears=False)
         for node in self.others(cluster, leader):
@@ -148,7 +168,9 @@ class CalmTests(SynchronousTestCase):
         self.assertIsNot(cluster.serving(), leader)
 
     def test_no_majority(self) -> None:
-        """Two of three dead: nobody serves and no epoch rises; one comes back and all goes on."""
+        """With two of three members down, no leader serves and no epoch rises. A leader is elected
+        when one returns.
+        """
         cluster, leader = self.cluster()
         left, other = self.others(cluster, leader)
         epoch = leader.bully.epoch
@@ -161,7 +183,7 @@ class CalmTests(SynchronousTestCase):
         self.assertTrue(cluster.run(ELECTED_WITHIN_SECONDS, lambda: bool(cluster.serving())))
 
     def test_verdict(self) -> None:
-        """A leader found unfit is followed by another at once, by hearing it itself."""
+        """A leader that receives a verdict against itself is replaced at once."""
         cluster, leader = self.cluster()
         for node in cluster.nodes:
             node.handle(Suspect(leader.member, leader.bully.epoch))
@@ -170,7 +192,7 @@ class CalmTests(SynchronousTestCase):
         self.assertIsNot(cluster.serving(), leader)
 
     def test_verdict_not_heard(self) -> None:
-        """One that does not hear the verdict is left by the rest as soon as its lease runs out."""
+        """If the leader misses the verdict, the others hold an election when its lease expires."""
         cluster, leader = self.cluster()
         for node in self.others(cluster, leader):
             node.handle(Suspect(leader.member, leader.bully.epoch))
@@ -180,7 +202,9 @@ class CalmTests(SynchronousTestCase):
         self.assertGreater(found.bully.epoch, 1)
 
     def test_preferred(self) -> None:
-        """A preferred member that asks gets the lead within a third of a lease, without a loss."""
+        """A preferred member that requests leadership gets it with a gap of under a third of a
+        lease.
+        """
         cluster, leader = self.cluster()
         preferred = self.others(cluster, leader)[0]
         preferred.crash()
@@ -193,8 +217,10 @@ class CalmTests(SynchronousTestCase):
         self.assertTrue(cluster.run(LEASE_SECONDS / 3, lambda: bool(cluster.serving())))
         self.assertIs(cluster.serving(), preferred)
 
-    def test_lost_before_all_have_heard(self) -> None:
-        """A member gives the vote that it got just before the leader was lost for good."""
+    def test_leader_lost_before_new_voter_knows(self) -> None:
+        """A member that became a voter just before the leader was lost votes even though it never
+        received that entry.
+        """
         cluster, leader = self.cluster()
         wiped, other = self.others(cluster, leader)
         wiped.wipe()
@@ -215,7 +241,7 @@ class CalmTests(SynchronousTestCase):
         self.assertIs(cluster.serving(), other)
 
     def test_handover_fails(self) -> None:
-        """Where the target of a handover is gone the others elect one of themselves again."""
+        """If the target of a handover is down, the remaining members elect a leader."""
         cluster, leader = self.cluster()
         target = self.others(cluster, leader)[1]
         leader.later(0, lambda: leader.hand_over(target.member))

@@ -1,4 +1,4 @@
-"""Messages and ballots on the wire."""
+"""Tests for the wire encoding of election messages and ballots."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ _MESSAGES: st.SearchStrategy[Message] = st.sampled_from(get_args(Message)).flatm
 
 
 class CodecTests(SynchronousTestCase):
-    """What is sent or stored is what is read."""
+    """Messages and ballots survive encoding and decoding."""
 
     @settings(max_examples=50, deadline=None, database=None)
     @given(message=_MESSAGES)
     def test_messages(self, message: Message) -> None:
-        """Every message comes back as it was, whatever is in it."""
+        """Every message survives a round trip, for any field values."""
         data = to_wire(message).SerializeToString()
         self.assertEqual(from_wire(wire.ElectionMessage.FromString(data)), message)
 
     @settings(max_examples=20, deadline=None, database=None)
     @given(ballot=st.builds(Ballot, _NUMBERS, st.none() | _MEMBERS))
     def test_ballots(self, ballot: Ballot) -> None:
-        """So does every ballot."""
+        """Every ballot survives a round trip."""
         data = ballot_to_wire(ballot).SerializeToString()
         self.assertEqual(ballot_from_wire(wire.Ballot.FromString(data)), ballot)
 
@@ -53,5 +53,5 @@ class CodecTests(SynchronousTestCase):
         self.assertEqual(len(kinds), len(get_args(Message)))
 
     def test_newer_release(self) -> None:
-        """A message that this release does not know is refused by name (R24)."""
+        """An unknown kind of message raises UnsupportedVersion (R24)."""
         self.assertRaises(UnsupportedVersion, from_wire, wire.ElectionMessage())

@@ -1,4 +1,4 @@
-"""Events, each once and in order."""
+"""Tests that the election event log is ordered and free of duplicates."""
 
 from __future__ import annotations
 
@@ -18,7 +18,9 @@ def verdict(epoch: int, at_ms: int) -> Event:
 
 class Chronicles(SynchronousTestCase):
     def test_once(self) -> None:
-        """An election that two have noted is one event, a second verdict in an epoch another."""
+        """An election recorded by two nodes is one event, but a second verdict in an epoch is a new
+        one.
+        """
         chronicle = ElectionEventLog(most=10)
         self.assertTrue(chronicle.add(election(1, 1000)))
         self.assertFalse(chronicle.add(election(1, 1100)))
@@ -28,12 +30,12 @@ class Chronicles(SynchronousTestCase):
         self.assertEqual([one.at_ms for one in chronicle.events], [1000, 2000, 9000])
 
     def test_order_and_bound(self) -> None:
-        """The oldest comes first, and goes first."""
+        """Events are ordered oldest first, and the oldest are dropped first."""
         chronicle = ElectionEventLog((election(n, 1000 * n) for n in (3, 1, 2, 5, 4)), most=3)
         self.assertEqual([one.epoch for one in chronicle.events], [3, 4, 5])
 
     def test_last_verdict(self) -> None:
-        """The newest verdict is known, in whatever order they came."""
+        """`last_verdict` is the newest verdict, regardless of arrival order."""
         chronicle = ElectionEventLog(
             [verdict(2, 2000), election(3, 3000), verdict(1, 1000)], most=10
         )

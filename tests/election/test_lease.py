@@ -1,4 +1,4 @@
-"""The arithmetic of leases and quorums."""
+"""Tests for lease and quorum arithmetic."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ TIMING = Timing(lease_seconds=8.0, clock_rate_bound=1.25)
 
 
 class QuorumTests(SynchronousTestCase):
-    """Who counts, and how many are enough."""
+    """Which members count toward a quorum, and how many are needed."""
 
     def test_majority(self) -> None:
-        """More than half of all voters is a majority, whatever can be reached."""
+        """A majority is more than half of all voters, reachable or not."""
         sizes = {n: Membership(frozenset(map(Member, "abcdefg"[:n]))).majority for n in range(1, 8)}
         self.assertEqual(sizes, {1: 1, 2: 2, 3: 2, 4: 3, 5: 3, 6: 4, 7: 4})
 
     def test_incarnations(self) -> None:
-        """A member whose disk was wiped counts no more, nor does a stranger or a learner (R2)."""
+        """Wiped members, non-members and learners do not count toward a majority (R2)."""
         learner = Member("f", b"1")
         membership = Membership(FIVE.voters, frozenset((learner,)))
         others = (Member("c", b"2"), Member("x", b"1"), learner)
@@ -35,7 +35,7 @@ class QuorumTests(SynchronousTestCase):
         self.assertEqual(membership.voters_besides(A), [B, C, D, E])
 
     def test_neighbours_share_a_member(self) -> None:
-        """Majorities of two memberships that differ in one voter always meet (R7)."""
+        """The majorities of two memberships that differ by one voter always overlap (R7)."""
         for n in range(1, 8):
             smaller = Membership(frozenset(map(Member, "abcdefgh"[:n])))
             larger = Membership(frozenset(map(Member, "abcdefgh"[: n + 1])))
@@ -43,10 +43,12 @@ class QuorumTests(SynchronousTestCase):
 
 
 class HoldTests(SynchronousTestCase):
-    """The lease as its leader counts it."""
+    """The leader's view of its lease."""
 
     def test_counts_from_sending(self) -> None:
-        """A grant is worth one lease from when its renewal was sent, however late it comes (R5)."""
+        """A grant is valid for one lease from when its renewal was sent, however late it arrives
+        (R5).
+        """
         hold = LeaderLease(TIMING, 100.0)
         first = hold.renew(100.0)
         hold.granted(B, first)
@@ -61,13 +63,13 @@ class HoldTests(SynchronousTestCase):
         for member, number in zip((B, C, D), numbers, strict=True):
             hold.granted(member, number)
         self.assertEqual(hold.until(A, FIVE), 9.0)
-        hold.granted(D, numbers[0])  # overtaken by the later one
+        hold.granted(D, numbers[0])  # superseded by the later grant
         self.assertEqual(hold.until(A, FIVE), 9.0)
         hold.granted(Member("e", b"2"), numbers[2])
         self.assertEqual(hold.until(A, FIVE), 9.0)
 
     def test_forgets(self) -> None:
-        """Grants of renewals older than a lease, or never sent, are worth nothing."""
+        """Grants for renewals that are older than one lease, or were never sent, are ignored."""
         hold = LeaderLease(TIMING, 0.0)
         old = hold.renew(0.0)
         hold.renew(8.0)
@@ -76,21 +78,25 @@ class HoldTests(SynchronousTestCase):
             hold.granted(C, number)
         self.assertEqual(hold.until(A, FIVE), -math.inf)
 
-    def test_set_differently(self) -> None:
-        """A leader counts no longer than its grantors abstain, however it is set itself (R5)."""
+    def test_different_lease_settings(self) -> None:
+        """A leader's lease lasts no longer than its followers abstain, whatever its own setting is
+        (R5).
+        """
         hold = LeaderLease(TIMING, 0.0)
         late, early = hold.renew(0.0), hold.renew(2.0)
         hold.granted(B, early, 4.0)
-        self.assertEqual(hold.renew_at, 3.0)  # four times within the shorter lease
+        self.assertEqual(hold.renew_at, 3.0)  # four renewals within the shorter lease
         hold.granted(C, early, 60.0)
         self.assertEqual(hold.until(A, FIVE), 6.0)
-        hold.granted(B, late, 8.0)  # overtaken; what it says of the lease counts no more
+        hold.granted(B, late, 8.0)  # superseded, so its lease length is ignored
         self.assertEqual(hold.until(A, FIVE), 6.0)
         hold.renew(3.0)
-        self.assertEqual(hold.renew_at, 4.0)  # also where the grant of this one is lost
+        self.assertEqual(hold.renew_at, 4.0)  # even if the grant for this renewal is lost
 
     def test_lapse(self) -> None:
-        """A new leader has one lease's time for its first majority, then what that granted it."""
+        """A new leader has one lease period to get its first majority; after that the granted lease
+        applies.
+        """
         hold = LeaderLease(TIMING, 10.0)
         self.assertEqual(hold.lapses_at(A, FIVE), 18.0)
         number = hold.renew(12.0)
@@ -99,22 +105,24 @@ class HoldTests(SynchronousTestCase):
         self.assertEqual(hold.lapses_at(A, FIVE), 20.0)
 
     def test_alone(self) -> None:
-        """A single voter needs nobody's grant."""
+        """A single voter needs no grants."""
         self.assertEqual(LeaderLease(TIMING, 0.0).until(A, Membership(frozenset((A,)))), math.inf)
 
 
 class AbstentionTests(SynchronousTestCase):
-    """The lease as those count it who grant it."""
+    """The followers' view of a lease."""
 
     def test_after_start(self) -> None:
-        """For one lease times the bound after a start there is no vote for anybody (R5)."""
+        """After a start, a member does not vote for one lease times the clock rate bound (R5)."""
         abstention = Abstention(TIMING, 5.0)
         self.assertEqual(abstention.ends_at(), 15.0)
         self.assertFalse(abstention.allows(B, 1, 14.9))
         self.assertTrue(abstention.allows(B, 1, 15.0))
 
     def test_while_a_grant_runs(self) -> None:
-        """None but the leader itself, for a later epoch, gets a vote while its lease runs (R5)."""
+        """While a lease is valid, only its leader can get a vote, and only for a later epoch
+        (R5).
+        """
         abstention = Abstention(TIMING, 0.0)
         abstention.granted(B, 3, 20.0)
         self.assertEqual(abstention.ends_at(), 30.0)
@@ -124,7 +132,7 @@ class AbstentionTests(SynchronousTestCase):
         self.assertTrue(abstention.allows(C, 4, 30.0))
 
     def test_release(self) -> None:
-        """Only the leader's own word for that epoch or a later one ends its grant early."""
+        """A grant ends early only if its leader releases it for that epoch or a later one."""
         for leader, epoch, ended in ((C, 3, False), (B, 2, False), (B, 3, True), (B, 4, True)):
             abstention = Abstention(TIMING, 0.0)
             abstention.granted(B, 3, 20.0)
@@ -142,7 +150,9 @@ class AbstentionTests(SynchronousTestCase):
     def test_ends_before_another_vote(
         self, lease: float, bound: float, leader_rate: float, grantor_rate: float, way: float
     ) -> None:
-        """Within the bound on rates no grantor is free before its leader's count has ended."""
+        """With clock drift within the bound, no follower may vote before the leader's lease has
+        ended.
+        """
         timing = Timing(lease_seconds=lease, clock_rate_bound=bound)
         leader_clock, grantor_clock = (1 + r * (bound - 1) for r in (leader_rate, grantor_rate))
         hold = LeaderLease(timing, 0.0)

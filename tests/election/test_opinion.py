@@ -1,4 +1,4 @@
-"""Counting what health nodes hold of the leader."""
+"""Tests for counting the health nodes' opinions of the leader."""
 
 from __future__ import annotations
 
@@ -21,7 +21,9 @@ class Counting(SynchronousTestCase):
             self.opinions.hold(f"health-{number}", opinion, now)
 
     def test_majority_of_all(self) -> None:
-        """It takes a majority of the configured ones, whoever can be reached."""
+        """Declaring a leader unfit takes a majority of all configured health nodes, reachable or
+        not.
+        """
         self.hold((1, UNFIT))
         self.assertIsNone(self.opinions.condemned(0.0))
         self.hold((3, UNFIT))
@@ -30,22 +32,22 @@ class Counting(SynchronousTestCase):
             self.opinions.against(A, 5, 0.0), {"health-1": "silent", "health-3": "silent"}
         )
 
-    def test_last_word(self) -> None:
-        """Only the last word of each counts, once."""
+    def test_latest_opinion(self) -> None:
+        """Only each node's latest opinion counts, and only once."""
         self.hold((1, UNFIT), (1, UNFIT), (2, UNFIT))
         self.hold((2, FIT))
         self.assertIsNone(self.opinions.condemned(0.0))
         self.hold((2, UNFIT), (1, None))
         self.assertIsNone(self.opinions.condemned(0.0))
 
-    def test_strangers(self) -> None:
-        """One that is not configured does not count."""
+    def test_unknown_nodes(self) -> None:
+        """Opinions from nodes that are not configured do not count."""
         self.hold((1, UNFIT), (4, UNFIT), (5, UNFIT))
         self.assertIsNone(self.opinions.condemned(0.0))
         self.assertFalse(self.opinions.is_majority(["health-1", "health-4", "health-5"]))
 
     def test_stale(self) -> None:
-        """What was said long ago does not count."""
+        """Expired opinions do not count."""
         self.hold((1, UNFIT))
         self.hold((2, UNFIT), now=2.0)
         self.assertEqual(self.opinions.condemned(FRESH_SECONDS), (A, 5))
@@ -57,11 +59,11 @@ class Counting(SynchronousTestCase):
         self.hold((1, UNFIT), (2, other), (3, Opinion(leader=A, epoch=6, evidence="silent")))
         self.assertIsNone(self.opinions.condemned(0.0))
 
-    def test_nobody(self) -> None:
-        """Without health nodes nothing is a majority."""
+    def test_no_health_nodes(self) -> None:
+        """With no health nodes there is never a majority."""
         self.assertFalse(Opinions([]).is_majority([]))
 
     def test_on_the_wire(self) -> None:
-        """An opinion arrives as it was sent."""
+        """An opinion survives a round trip through its wire form."""
         for opinion in (FIT, UNFIT):
             self.assertEqual(Opinion.from_wire(opinion.to_wire()), opinion)

@@ -1,4 +1,4 @@
-"""The table of transitions, and the picture that is drawn from it."""
+"""Tests for the election's transition table and the diagram generated from it."""
 
 from __future__ import annotations
 
@@ -18,15 +18,17 @@ HOUSE = Path(filegrid.__file__).parent
 
 
 class TableTests(SynchronousTestCase):
-    """Every state by every input."""
+    """The table of transitions for every state and input."""
 
     def test_complete(self) -> None:
-        """There is a row for each state and each input, and none besides."""
+        """The table has exactly one row for each state and input."""
         every = {(state, kind) for state in State for kind in get_args(Input)}
         self.assertEqual(set(TABLE), every)
 
     def test_actions(self) -> None:
-        """Each action is a method of the machine; where nothing is done nothing changes."""
+        """Each action is a method of the state machine, and a row without an action changes no
+        state.
+        """
         for row in TABLE.values():
             if row.action is None:
                 self.assertEqual(row.leads_to, ())
@@ -34,13 +36,17 @@ class TableTests(SynchronousTestCase):
                 self.assertTrue(callable(getattr(Bully, f"_{row.action}")))
 
     def test_documented(self) -> None:
-        """The documentation shows the table as it is; `python -m filegrid.election.diagram`."""
+        """The diagram in the manual is current. Regenerate it with `python -m
+        filegrid.election.diagram`.
+        """
         text = (HOUSE.parent / "docs" / "election.md").read_text()
         drawn = text[text.index(BEGIN) : text.index(END) + len(END)]
         self.assertEqual(drawn, section())
 
     def test_pure(self) -> None:
-        """The election knows neither Twisted nor the clock, the disk or chance of its own."""
+        """The election package does not import Twisted, a clock, file access or global
+        randomness.
+        """
         allowed = {"__future__", "collections", "dataclasses", "enum", "filegrid", "math", "typing"}
         for path in (HOUSE / "election").glob("*.py"):
             for node in ast.walk(ast.parse(path.read_text())):

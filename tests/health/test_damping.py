@@ -1,4 +1,4 @@
-"""When the coordinator gives a verdict."""
+"""Tests for when the coordinator issues a verdict."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ class DeliberationCase(SynchronousTestCase):
         self.deliberation = VerdictDamper()
 
     def turn(self, leader: Member, epoch: int, *against: str) -> Verdict | None:
-        """A fifth of a second later these find the leader unfit, and the others fit."""
+        """Advance by 0.2 seconds and decide, with only the nodes in `against` finding the leader
+        unfit.
+        """
         self.now += 0.2
         for name in NAMES:
             evidence = f"seen by {name}" if name in against else ""
@@ -34,50 +36,50 @@ class DeliberationCase(SynchronousTestCase):
 
 class Deliberations(DeliberationCase):
     def test_minority(self) -> None:
-        """One of three moves nobody, however long it insists."""
+        """One of three health nodes never causes a verdict, however long it persists."""
         self.assertEqual(self.turns(100, A, 5, "health-2"), [])
 
     def test_majority(self) -> None:
-        """Two of three do, at the second look, with the evidence of both."""
+        """Two of three nodes cause a verdict on the second tick, with the evidence of both."""
         self.assertIsNone(self.turn(A, 5, "health-1", "health-3"))
         evidence = {"health-1": "seen by health-1", "health-3": "seen by health-3"}
         verdict = Verdict(leader=A, epoch=5, evidence=evidence)
         self.assertEqual(self.turn(A, 5, "health-1", "health-3"), verdict)
 
-    def test_moment(self) -> None:
-        """What passes at once was a hiccup."""
+    def test_transient(self) -> None:
+        """A condition that lasts only one tick causes no verdict."""
         for _ in range(50):
             self.assertIsNone(self.turn(A, 5, *NAMES))
             self.assertIsNone(self.turn(A, 5))
 
     def test_once(self) -> None:
-        """A verdict is given once, and again only after a long while."""
+        """A verdict is issued once, and repeated only after the quiet period."""
         turns = round(QUIET_SECONDS / 0.2)
         self.assertEqual(len(self.turns(turns, A, 5, *NAMES)), 1)
         self.assertEqual(len(self.turns(turns, A, 5, *NAMES)), 1)
 
     def test_flapping(self) -> None:
-        """A head that comes back to lead is not thrown out again before its time."""
+        """A head that becomes leader again gets no new verdict during the quiet period."""
         self.assertEqual(len(self.turns(2, A, 5, *NAMES)), 1)
         self.assertEqual(self.turns(20, A, 7, *NAMES), [])
 
     def test_next_leader(self) -> None:
-        """The next leader has its time to begin."""
+        """The next leader has a grace period before any verdict."""
         self.assertEqual(len(self.turns(2, A, 5, *NAMES)), 1)
         self.assertEqual(self.turns(round(CALM_SECONDS / 0.2) - 1, B, 6, *NAMES), [])
         self.assertEqual(len(self.turns(2, B, 6, *NAMES)), 1)
 
-    def test_given_elsewhere(self) -> None:
-        """A new coordinator minds the verdicts of the one before it."""
+    def test_previous_coordinator(self) -> None:
+        """A new coordinator takes the previous coordinator's verdicts into account."""
         self.deliberation.given(A.name, self.now)
         self.assertEqual(self.turns(20, A, 7, *NAMES), [])
 
-    def test_over(self) -> None:
-        """Over an epoch that has passed nobody sits any more."""
+    def test_past_epoch(self) -> None:
+        """No verdict is issued about a past epoch."""
         self.turn(A, 5, *NAMES)
         self.assertIsNone(self.deliberation.decide(self.opinions, 6, self.now + 0.2))
 
-    def test_changed_subject(self) -> None:
+    def test_different_terms(self) -> None:
         """Opinions on different terms do not add up."""
         self.now += 1
         for name, epoch in zip(NAMES, (5, 6, 7), strict=True):

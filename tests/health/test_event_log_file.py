@@ -1,4 +1,4 @@
-"""Events on disk."""
+"""Tests for storing the health node's event log on disk."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ class Files(SynchronousTestCase):
         self.file = EventLogFile(self.disk, "/data/events")
 
     def test_kept(self) -> None:
-        """What was written is read again, also after a loss of power; at first there is nothing."""
+        """The log starts empty, and written events survive a power loss."""
         self.assertEqual(self.file.read(), [])
         self.file.write(EVENTS)
         self.disk.crash()
         self.assertEqual(self.file.read(), EVENTS)
 
     def test_damaged(self) -> None:
-        """A line that cannot be read is left out, and the node starts all the same."""
+        """A corrupt line is skipped so that the node can still start."""
         self.file.write(EVENTS)
         lines = read_file(self.disk, "/data/events").splitlines(keepends=True)
         for damage in (b"\xff\xfe garbage\n", b'{"kind": "KIND_ELEC\n', b"[1]\n", b"\n"):
@@ -48,11 +48,11 @@ class Files(SynchronousTestCase):
             self.assertEqual(self.file.read(), EVENTS[1:])
 
     def test_of_a_later_release(self) -> None:
-        """Fields that a later release added do not matter."""
+        """Fields added by a newer release are ignored."""
         replace_file(self.disk, "/data/events", b'{"epoch": "4", "weather": "fine"}\n')
         self.assertEqual(self.file.read(), [Event(epoch=4)])
 
     def test_disk_fails(self) -> None:
-        """A disk that fails is named."""
+        """A failed write raises DiskFailed."""
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, self.file.write, EVENTS)

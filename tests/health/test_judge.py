@@ -1,4 +1,4 @@
-"""One health node's opinion on the leader."""
+"""Tests for how one health node forms its opinion of the leader."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ A, B, C = (Member(f"head-{number}", b"i") for number in (1, 2, 3))
 
 
 class Heads:
-    """Three heads under A, as a judge hears them; each answers at every turn unless told."""
+    """Three fake heads led by A. Each replies to the judge on every tick unless it is silenced."""
 
     def __init__(self, heads: int = 3, stuck_seconds: float = STUCK) -> None:
         self.now = 100.0
@@ -42,7 +42,7 @@ class Heads:
         self.answers[member] = replace(self.answers[member], **fields)  # type: ignore[arg-type]
 
     def turns(self, count: int, silent: tuple[Member, ...] = ()) -> Opinion | None:
-        """What the judge says after so many turns."""
+        """Run `count` ticks and return the judge's last opinion."""
         opinion = None
         for _ in range(count):
             self.now += TURN
@@ -69,12 +69,13 @@ class JudgeCase(SynchronousTestCase):
 
 class Restored(JudgeCase):
     def test_earlier_epoch(self) -> None:
-        """Heads that were made of a backup go on from its epoch: they are judged, once nobody
-        speaks of the ones before."""
+        """Heads restored from a backup continue from its older epoch, and are judged once no head
+        has reported the newer epoch for a while.
+        """
         self.heads.turns(5, silent=(A, B, C))
         for member in (A, B, C):
             self.heads.change(member, leader=B, epoch=3, serves=member == B)
-        self.assertFit(self.heads.turns(5))  # as far as anybody knows that one may be cut off
+        self.assertFit(self.heads.turns(5))  # the previous leader may only be partitioned
         opinion = self.heads.turns(round(FORGOTTEN_SECONDS / TURN) + 2)
         self.assertEqual(opinion, Opinion(leader=B, epoch=3))
         opinion = self.heads.turns(10, silent=(B,))
@@ -82,41 +83,43 @@ class Restored(JudgeCase):
         self.assertEqual((opinion.term, bool(opinion.evidence)), ((B, 3), True))
 
     def test_late_answer(self) -> None:
-        """A leader of before that does not know it yet is none again."""
+        """A deposed leader that still claims to lead is not treated as the leader."""
         self.heads.change(B, leader=B, epoch=4, serves=True)
         self.assertFit(self.heads.turns(100))
 
 
 class Silence(JudgeCase):
-    def test_well(self) -> None:
-        """A leader that answers and has nothing to do is fit for as long as it likes."""
+    def test_idle_leader(self) -> None:
+        """An idle leader that replies to probes stays fit indefinitely."""
         self.assertFit(self.heads.turns(100))
 
     def test_lost_probe(self) -> None:
-        """One lost probe is nothing, nor are two, nor many with answers between them."""
+        """One or two lost probes in a row do not make the leader unfit, however often that
+        happens.
+        """
         self.assertFit(self.heads.turns(2, silent=(A,)))
         for _ in range(20):
             self.assertFit(self.heads.turns(1))
             self.assertFit(self.heads.turns(2, silent=(A,)))
 
     def test_silent(self) -> None:
-        """A leader that answers nothing for the time of three probes is unfit, until it does."""
+        """A leader that misses three probes in a row is unfit until it replies again."""
         self.assertUnfit(self.heads.turns(4, silent=(A,)), "no answer for 0.")
         self.heads.turns(1)
         self.assertFit(self.heads.turns(1))
 
     def test_standby(self) -> None:
-        """A silent standby is nobody's business."""
+        """A silent standby does not affect the opinion of the leader."""
         self.assertFit(self.heads.turns(20, silent=(B,)))
 
     def test_cut_off(self) -> None:
-        """A judge that hears of no majority besides the leader has no opinion."""
+        """A judge that cannot reach a majority of the heads besides the leader has no opinion."""
         self.assertIsNone(self.heads.turns(10, silent=(A, B, C)))
         self.heads.turns(10)
         self.assertIsNone(self.heads.turns(10, silent=(A, B)))
 
     def test_only_head(self) -> None:
-        """A grid with one head keeps it, whatever it does: nobody could do better."""
+        """The only head of a grid is never declared unfit, since no other could replace it."""
         alone = Heads(1)
         alone.turns(30)
         self.assertIsNone(alone.turns(30, silent=(A,)))
@@ -124,20 +127,20 @@ class Silence(JudgeCase):
         self.assertIsNone(alone.turns(30))
 
     def test_judge_was_paused(self) -> None:
-        """Time in which the judge did not run counts against nobody (R18)."""
+        """Time during which the judge was paused does not count against the leader (R18)."""
         self.heads.now += 3600
         self.assertFit(self.heads.turns(1))
         self.assertFit(self.heads.turns(10))
 
     def test_judge_started(self) -> None:
-        """A judge that just started gives links their time to come up."""
+        """A newly started judge allows time for its links to connect."""
         heads = Heads()
         turns = round(STARTUP_GRACE_SECONDS / TURN)
         self.assertFit(heads.turns(turns, silent=(A,)))
         self.assertUnfit(heads.turns(5, silent=(A,)), "no answer")
 
     def test_another_leads(self) -> None:
-        """Of a new leader nothing that was before its time is held against it."""
+        """A new leader's silence from before its term does not count against it."""
         self.heads.turns(10, silent=(B,))
         for member in (A, C):
             self.heads.change(member, leader=B, epoch=6, serves=False)
@@ -148,7 +151,7 @@ class Silence(JudgeCase):
         self.assertIn("no answer", opinion.evidence)
 
     def test_older_epoch(self) -> None:
-        """What a head that lags behind says of an older leader is nothing."""
+        """A lagging head's report of an older leader is ignored."""
         self.heads.change(B, leader=C, epoch=4)
         self.assertFit(self.heads.turns(10))
         self.assertUnfit(self.heads.turns(5, silent=(A,)), "no answer")
@@ -156,14 +159,14 @@ class Silence(JudgeCase):
 
 class Usefulness(JudgeCase):
     def test_disk(self) -> None:
-        """A leader whose disk does not answer is unfit, though it answers itself."""
+        """A leader whose disk hangs is unfit, even though it replies to probes."""
         self.heads.change(A, disk_waits_seconds=STUCK - 0.1)
         self.assertFit(self.heads.turns(2))
         self.heads.change(A, disk_waits_seconds=STUCK)
         self.assertUnfit(self.heads.turns(2), "a write to its log has been pending for 3.0 s")
 
     def test_all_disks(self) -> None:
-        """Where the others' disks hang as well, as on one machine, nobody could do better."""
+        """The judge has no opinion if the other heads' disks also hang, as on a shared machine."""
         for member in (A, B, C):
             self.heads.change(member, disk_waits_seconds=STUCK - 1)
         self.heads.turns(2)
@@ -171,25 +174,25 @@ class Usefulness(JudgeCase):
         self.assertIsNone(self.heads.turns(2))
 
     def test_stuck(self) -> None:
-        """A leader that takes what it cannot commit is unfit after a while."""
+        """A leader that accepts entries but cannot commit them becomes unfit after a timeout."""
         self.heads.change(A, last_index=9)
         self.assertFit(self.heads.turns(14))
         self.assertUnfit(self.heads.turns(3), "no progress for 3.")
 
     def test_busy(self) -> None:
-        """A leader that is never done, and gets on, is fit."""
+        """A leader that always has a backlog but makes progress is fit."""
         for number in range(50):
             self.heads.change(A, last_index=100 + number, applied_index=50 + number)
             self.assertFit(self.heads.turns(1))
 
     def test_idle_before(self) -> None:
-        """The time before there was anything to do does not count."""
+        """Idle time does not count as time without progress."""
         self.heads.turns(1000)
         self.heads.change(A, last_index=8)
         self.assertFit(self.heads.turns(10))
 
-    def test_seldom_asked(self) -> None:
-        """What lies between two answers is no standstill, however far apart they are."""
+    def test_infrequent_probes(self) -> None:
+        """The interval between two replies does not count as a stall, however long it is."""
         self.heads = Heads(stuck_seconds=TURN)
         self.assertFit(self.heads.turns(5))
         self.heads.change(A, last_index=8)
@@ -197,7 +200,9 @@ class Usefulness(JudgeCase):
         self.assertUnfit(self.heads.turns(1), "no progress for 0.2 s (pending entries: 1)")
 
     def test_serves_nothing(self) -> None:
-        """A leader that holds no lease for long is unfit; one that still begins is not."""
+        """A leader that does not serve for a long time is unfit, unless it is still making progress
+        at startup.
+        """
         self.heads.change(A, serves=False)
         self.assertFit(self.heads.turns(14))
         self.assertUnfit(self.heads.turns(3), "not been serving for 3.")
@@ -206,7 +211,7 @@ class Usefulness(JudgeCase):
         self.assertFit(self.heads.turns(10))
 
     def test_stepped_down(self) -> None:
-        """One that says itself that it leads no more is not accused."""
+        """A leader that reports that it has stepped down is not declared unfit."""
         self.heads.change(A, leader=None, serves=False, disk_waits_seconds=9.0)
         self.assertFit(self.heads.turns(30))
 
@@ -215,7 +220,9 @@ class Anything(SynchronousTestCase):
     @given(st.lists(st.tuples(st.booleans(), st.floats(0, 5)), max_size=60))
     @settings(max_examples=50, deadline=None, database=None)
     def test_heard_lately(self, steps: list[tuple[bool, float]]) -> None:
-        """However the judge's own turns fall, one that answered at the last one is not silent."""
+        """A leader that replied on the previous tick is never considered silent, however irregular
+        the ticks are.
+        """
         heads = Heads()
         heads.turns(2)
         missed = 0
