@@ -1,4 +1,4 @@
-"""A grid mounted on a folder of this machine, for programs that know nothing of it."""
+"""Test a FUSE mount of a real grid with ordinary programs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ import psutil
 from tests.functional.case import CHUNK_BYTES, FILEGRID, RealGrid
 
 WAIT_SECONDS = 2.0
-"""For which a program waits for a grid that is not there."""
+"""How long a file operation waits for an unreachable grid."""
 
 
 class Mounting(RealGrid):
@@ -29,12 +29,12 @@ class Mounting(RealGrid):
         self.addCleanup(self.take_away)
 
     def take_away(self) -> None:
-        """Whatever became of the test: nothing on this machine may wait for a grid that is gone."""
+        """Unmount lazily, so that no process hangs on a stopped grid, however the test ended."""
         command = ["fusermount3", "-uz", str(self.folder)]
         subprocess.run(command, stderr=subprocess.DEVNULL, check=False)
 
     def mount(self) -> psutil.Process:
-        """The process that serves it."""
+        """Mount the grid, and return the process that serves the mount."""
         log = self.files / "log"
         self.filegrid(
             "mount", str(self.folder), "--log", str(log), "--timeout", f"{WAIT_SECONDS:g}"
@@ -44,9 +44,12 @@ class Mounting(RealGrid):
     def names(self) -> list[str]:
         return sorted(one.name for one in self.folder.iterdir())
 
-    def test_story(self) -> None:
-        """Programs use files as on any disk; a grid that goes away is an error and no hang; a mount
-        can always be taken away, and one that was killed is mended by mounting again."""
+    def test_mount_lifecycle(self) -> None:
+        """Files on a mount behave like local files, and an unreachable grid causes errors, not
+        hangs.
+
+        A busy mount can be unmounted, and mounting again replaces a mount whose process was killed.
+        """
         self.up()
         served = self.mount()
         self.use_files()
@@ -64,7 +67,7 @@ class Mounting(RealGrid):
         self.filegrid("umount", str(self.folder), code=2)
 
     def end_as_systemd_does(self) -> None:
-        served = subprocess.Popen(  # not by begin(): signals would meet another process
+        served = subprocess.Popen(  # begin() would return a proxy process
             [*FILEGRID, "mount", "--foreground", str(self.folder)], env=self.environment
         )
         deadline_at = time.monotonic() + 30
@@ -72,7 +75,7 @@ class Mounting(RealGrid):
         while not is_mounted:
             self.assertLess(time.monotonic(), deadline_at)
             time.sleep(0.1)
-            with contextlib.suppress(OSError):  # of the mount that is dead yet
+            with contextlib.suppress(OSError):  # the dead mount is still in place
                 is_mounted = "database" in self.names()
         served.terminate()
         self.assertEqual(served.wait(20), 0)
@@ -135,7 +138,9 @@ class Mounting(RealGrid):
         copy.close()
 
     def see_others(self) -> None:
-        """When others replace a file, who has it open keeps it, and who opens it gets theirs."""
+        """After another client replaces a file, open handles keep the old data and new ones see the
+        new.
+        """
         path, theirs = self.folder / "shared", b"theirs! " * CHUNK_BYTES
         path.write_bytes(b"ours")
         (self.files / "theirs").write_bytes(theirs)
@@ -163,7 +168,7 @@ class Mounting(RealGrid):
             self.assertLess(time.monotonic() - begun, 10 * WAIT_SECONDS)
             for head in ("head-1", "head-2"):
                 self.node("start", head)
-            self.filegrid("stat", "/")  # waits for them
+            self.filegrid("stat", "/")  # waits for a leader
             os.fsync(file.fileno())
         self.assertEqual(self.filegrid("cat", "/late"), "late")
 
@@ -173,7 +178,7 @@ class Mounting(RealGrid):
             self.assertEqual(self.names(), [])
             after = self.mount()
             self.filegrid("put", "--force", str(self.files / "theirs"), "/a/short")
-            time.sleep(1)  # in which the old mount sees it, and may do nothing to the new one
+            time.sleep(1)  # the old mount sees the change and must not disturb the new mount
             self.assertEqual([one.name for one in (self.folder / "a").iterdir()], ["short"])
             self.filegrid("umount", str(self.folder))
             after.wait(10)

@@ -1,4 +1,4 @@
-"""A grid whose packets vanish for a while, without a word to anybody."""
+"""Test a grid whose packets are silently dropped for a while."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ from twisted.trial.unittest import SkipTest
 from tests.functional.case import FILEGRID, RealGrid
 
 CUT_SECONDS = 14.0
-"""Long enough for the head to give the servers up, and for its last words to be lost."""
+"""Long enough for the head to drop the servers and for its final packets to be lost."""
 
 BACK_SECONDS = 40.0
 
 _UP = 1
 _NAME_AND_FLAGS = struct.Struct("16sH14x")
 _GET_FLAGS, _SET_FLAGS = 0x8913, 0x8914
-"""Of a network device, see netdevice(7)."""
+"""The ioctl requests for a network device's flags; see netdevice(7)."""
 
 
 def switch_loopback(*, on: bool) -> None:
-    """Off, it takes all packets and delivers none."""
+    """Bring the loopback device up or down. While it is down, no packets are delivered."""
     with socket.socket() as any_socket:
         asked = fcntl.ioctl(any_socket, _GET_FLAGS, _NAME_AND_FLAGS.pack(b"lo", 0))
         flags = _NAME_AND_FLAGS.unpack(asked)[1]
@@ -36,7 +36,9 @@ def switch_loopback(*, on: bool) -> None:
 
 
 def main(home: str) -> None:
-    """In a network of its own: cut all off from all, and wait until the servers are back."""
+    """Partition all nodes, then wait for the servers to return. Needs a private network
+    namespace.
+    """
     switch_loopback(on=True)
     shape = ("--heads", "1", "--health", "0", "--chunk-servers", "3")
     subprocess.run([*FILEGRID, "up", "--home", home, *shape], check=True)
@@ -54,8 +56,8 @@ def main(home: str) -> None:
 
 
 class Vanished(RealGrid):
-    def test_all_are_back(self) -> None:
-        """Chunk servers find their head again by themselves."""
+    def test_chunk_servers_reconnect(self) -> None:
+        """Chunk servers reconnect to the head automatically."""
         private = ["unshare", "--map-root-user", "--net"]
         if subprocess.run([*private, "true"], capture_output=True).returncode:
             raise SkipTest("no network namespaces here")

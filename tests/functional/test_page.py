@@ -1,4 +1,4 @@
-"""Somebody uses the page of a gateway in a real browser, where Chromium and its driver are."""
+"""Test the gateway's web page in a real browser, if Chromium and its driver are installed."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ _ELEMENT = "element-6066-11e4-a52e-4f735466cecf"
 
 
 class Browser:
-    """Chromium, spoken to by the WebDriver protocol."""
+    """A Chromium instance controlled through the WebDriver protocol."""
 
     def __init__(self) -> None:
         assert DRIVER is not None
@@ -38,7 +38,7 @@ class Browser:
         assert self._driver.stdout is not None
         told = next(line for line in self._driver.stdout if "started successfully on port" in line)
         self._url = f"http://127.0.0.1:{told.split()[-1].rstrip('.')}/session"
-        is_root = os.geteuid() == 0  # then Chromium does not start with its sandbox
+        is_root = os.geteuid() == 0  # Chromium's sandbox does not start as root
         options = {"binary": BROWSER, "args": ARGUMENTS + ["--no-sandbox"] * is_root}
         wanted = {"acceptInsecureCerts": True, "goog:chromeOptions": options}
         found = self.ask("", {"capabilities": {"alwaysMatch": wanted}})
@@ -51,7 +51,7 @@ class Browser:
             return json.load(answer)["value"]
 
     def run(self, script: str, *arguments: Any) -> Any:
-        """What a script in the page returns; it may wait."""
+        """Run a script in the page and return its result. The script may use `await`."""
         waits = (
             f"const done = arguments[arguments.length - 1]; (async () => {{{script}}})().then(done)"
         )
@@ -61,7 +61,7 @@ class Browser:
         self.ask(f"/element/{self._find(selector)}/value", {"text": text})
 
     def click(self, selector: str) -> None:
-        """Once it is there; the page may put another one in its place meanwhile."""
+        """Click an element, retrying if it is missing or has just been replaced."""
         deadline_at = time.monotonic() + 60
         while True:
             try:
@@ -78,7 +78,7 @@ class Browser:
         return element
 
     def drop(self, path: Path) -> None:
-        """Drag something from this machine onto the page."""
+        """Drag and drop a local file or folder onto the page."""
         data = {"items": [], "files": [str(path)], "dragOperationsMask": 1}
         for kind in ("dragEnter", "dragOver", "drop"):
             event = {"type": kind, "x": 300, "y": 300, "data": data}
@@ -86,7 +86,7 @@ class Browser:
             self.ask("/goog/cdp/execute", body)
 
     def wait_for(self, wanted: str, *arguments: Any, seconds: float = 60) -> None:
-        """Until this is true on the page."""
+        """Wait until the JavaScript expression `wanted` is true."""
         deadline_at = time.monotonic() + seconds
         while not self.run(f"return {wanted}", *arguments):
             if time.monotonic() > deadline_at:
@@ -119,7 +119,7 @@ LONG_FOLDER = """
     };
     location.hash = "#files/long";
 """
-"""Answers in the place of the gateway: to make such a folder would take minutes."""
+"""A script that fakes the listing of a huge folder, which would take minutes to create."""
 
 TWO_QUESTIONS = """
     const { showDialog } = await import("/page/show.js");
@@ -133,9 +133,12 @@ TWO_QUESTIONS = """
 
 
 class Page(RealGrid):
-    def test_story(self) -> None:
-        """Somebody logs in, drops a folder, looks into a file that would like to act, sees a server
-        die and return, and brings back what he has removed. Nothing keeps anybody out."""
+    def test_user_session(self) -> None:
+        """A user can log in, upload, preview, share, remove and restore files, and see a server
+        fail.
+
+        A previewed HTML file cannot run scripts, and every view passes the accessibility checks.
+        """
         if DRIVER is None or BROWSER is None:
             raise SkipTest("there is no Chromium with its driver")
         small = ("--heads", "1", "--health", "0", "--chunk-servers", "2", "--racks", "2")
@@ -199,7 +202,8 @@ class Page(RealGrid):
         browser.wait_for_text("There are no grants yet")
         self.check_access(browser)
         self.assertEqual(self.filegrid("ls", "/"), "papers\n")
-        self.assertEqual(browser.run(TWO_QUESTIONS), [True, False])  # each has its own answer
+        # each dialog gets its own answer
+        self.assertEqual(browser.run(TWO_QUESTIONS), [True, False])
         self.check_restore_replaced(browser)
         self.check_long_folder(browser)
 
@@ -223,13 +227,13 @@ class Page(RealGrid):
             self.assertEqual(browser.run(get, name), version)
 
     def check_long_folder(self, browser: Browser) -> None:
-        """One of 100,000 files is there at once, and costs no more than what is in sight."""
+        """Check that a folder of 100,000 files loads quickly and renders only the visible rows."""
         browser.run(LONG_FOLDER)
         browser.wait_for_text("photo-000000")
         browser.run("scrollTo(0, document.body.scrollHeight)")
         browser.wait_for_text("photo-000999")
         browser.run("window.isAway = true; scrollTo(0, document.body.scrollHeight)")
-        browser.wait_for_text("Try again")  # and nobody takes what is there for all of it
+        browser.wait_for_text("Try again")  # the listing must not look complete
         browser.run("window.isAway = false")
         browser.click("#more")
         browser.wait_for_text("Show more")
@@ -238,7 +242,7 @@ class Page(RealGrid):
         browser.wait_for_text("photo-077700")
 
     def check_access(self, browser: Browser) -> None:
-        """What is shown can be used by keyboard and screen reader, and read by weak eyes."""
+        """Check that axe-core finds no serious or critical accessibility violations."""
         axe = (Path(axe_core_python.__file__).parent / "axe.min.js").read_text()
         found = browser.run(
             f"if (!window.axe) {{{axe}}}"

@@ -1,4 +1,4 @@
-"""The POSIX suite on a mounted folder: ``cargo install pjdfstest``, which takes some minutes."""
+"""Run the pjdfstest POSIX suite on a mount. ``cargo install pjdfstest`` takes a few minutes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ OF_KINDS = """
     unlink::unchanged_ctime_failed unlink::update_ctime_success
     unlink::update_mtime_ctime_success_folder utimensat::changes_timestamps
 """
-"""Tests that begin with making a file of each of `KINDS`."""
+"""Tests that first create a file of each type in `KINDS`."""
 
 EXPECTED = {
     "there are no FIFOs, sockets and devices": f"""
@@ -66,11 +66,12 @@ EXPECTED = {
     "nobody counts the folders in a folder": "rename::updates_link_parent",
     "holes are stored, and the quota has no room for one of 2 GiB": "open::interact_2gb",
 }
-"""Names of tests that fail, by the reason: `docs/mount.md` has a list of what is not there."""
+"""The tests that are expected to fail, by reason. `docs/mount.md` lists the limitations."""
 
 UNSURE = {"open::etxtbsy"}
-"""The kernel has a file cut off before it finds that it is a program which runs, for who opens it
-to read and to cut it off. If the program ends by that in time, it is none that runs."""
+"""Tests with either outcome. On a read-only open with O_TRUNC, the kernel truncates the file before
+it checks for a running program, and the truncation may already have killed the program.
+"""
 
 
 class Posix(RealGrid):
@@ -82,14 +83,14 @@ class Posix(RealGrid):
         skip = "only root can become other users"
 
     def test_suite(self) -> None:
-        """Just those tests fail that need what a grid does not have."""
+        """Only the tests that need unsupported features fail."""
         self.filegrid(
             *("up", "--home", str(self.home), "--heads", "1", "--health", "0"),
             *("--chunk-servers", "3", "--gateways", "0"),
         )
         operator = ("--grid", str(self.home / "operator.toml"))
         self.filegrid("quota", "set", "/", "--bytes", QUOTA, *operator)
-        folder = Path(tempfile.mkdtemp())  # into which other users can come
+        folder = Path(tempfile.mkdtemp())  # a path that other users can reach
         self.addCleanup(folder.rmdir)
         self.addCleanup(subprocess.run, ["fusermount3", "-uz", str(folder)], check=False)
         self.filegrid("mount", "--all-users", "--log", str(self.files / "log"), str(folder))

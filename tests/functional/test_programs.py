@@ -1,6 +1,6 @@
-"""Programs of others, where they are installed, use buckets as they use anybody's.
+"""Test buckets with third-party S3 programs, if they are installed.
 
-Those for tables are where the Python of the variable DATA_PYTHON finds them.
+The data analysis libraries are tested if DATA_PYTHON names an interpreter that has them.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ class Programs(RealGrid):
         environment |= {"RCLONE_CONFIG_GRID_TYPE": "s3", "RCLONE_CONFIG_GRID_PROVIDER": "Other"}
         environment |= {"RCLONE_CONFIG_GRID_ENV_AUTH": "true", "RCLONE_CONFIG": os.devnull}
         environment |= {"RCLONE_CONFIG_GRID_ENDPOINT": address, "RCLONE_CA_CERT": authority}
-        environment["AWS_EC2_METADATA_DISABLED"] = "true"  # they look there for what they miss
+        environment["AWS_EC2_METADATA_DISABLED"] = "true"  # never query it for missing settings
         if command[0] == "rclone":
-            del environment["AWS_CA_BUNDLE"]  # which its library does not take
+            del environment["AWS_CA_BUNDLE"]  # rclone's S3 library rejects it
         elif command[0] == "aws":  # versions before 2.13 do not know AWS_ENDPOINT_URL
             command = (command[0], "--endpoint-url", address, *command[1:])
         done = subprocess.run(
@@ -44,15 +44,17 @@ class Programs(RealGrid):
         return done.stdout
 
     def test_copies(self) -> None:
-        """What the AWS command line stores, rclone compares, changes and fetches, and both see
-        what `filegrid` did. s3fs, pandas, pyarrow and DuckDB find what they have written."""
+        """The AWS CLI, rclone and `filegrid` see each other's changes.
+
+        s3fs, pandas, PyArrow and DuckDB can read back what they write.
+        """
         if missing := [name for name in PROGRAMS if shutil.which(name) is None]:
             raise SkipTest(f"not installed: {', '.join(missing)}")
         small = ("--heads", "1", "--health", "0", "--chunk-servers", "1")
         self.filegrid("up", "--home", str(self.home), *small)
         source, back = self.files / "source", self.files / "back"
         (source / "ä b").mkdir(parents=True)
-        shutil.move(self.make_file("large", 9 * MIB), source)  # in parts
+        shutil.move(self.make_file("large", 9 * MIB), source)  # large enough for multipart
         shutil.move(self.make_file("c+d", 5), source / "ä b")
 
         self.filegrid("mkdir", "/photos")

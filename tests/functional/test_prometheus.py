@@ -1,4 +1,4 @@
-"""A real Prometheus with our rules notices what breaks in a real grid."""
+"""Test the alert rules and the dashboard with a real Prometheus and a real grid."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ scrape_configs:
 
 
 def free_address() -> str:
-    """Of this machine; free a moment ago."""
+    """Return a loopback address whose port was free a moment ago."""
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return f"127.0.0.1:{probe.getsockname()[1]}"
@@ -46,7 +46,7 @@ def free_address() -> str:
 
 class Alarms(RealGrid):
     def begin_prometheus(self, program: str) -> None:
-        """It reads the rules as they are, but for the patience that they have."""
+        """Start Prometheus with the shipped rules, but with each `for` duration set to 1 s."""
         text = "".join((self.home / name).read_text() for name in ("web.env", "s3.env"))
         values = dict(re.findall(r"""^(\w+)=['"]?(.*?)['"]?$""", text, re.MULTILINE))
         config = CONFIG.format(
@@ -61,7 +61,7 @@ class Alarms(RealGrid):
         (self.files / "alerts.yml").write_text(rules)
         self.address = free_address()
         trust = ssl.create_default_context(cafile=values["AWS_CA_BUNDLE"])
-        with contextlib.suppress(HTTPError):  # without a key it is refused, which counts as well
+        with contextlib.suppress(HTTPError):  # a refused request is counted too
             urllib.request.urlopen(values["FILEGRID_WEB_URL"] + "/files/", context=trust)
         process = subprocess.Popen(
             [
@@ -89,20 +89,20 @@ class Alarms(RealGrid):
                 url = f"http://{self.address}/api/v1/alerts"
                 alerts = json.load(urllib.request.urlopen(url, timeout=10))["data"]["alerts"]
             except OSError:
-                continue  # it has only begun
+                continue  # Prometheus is still starting
             firing = {one["labels"]["alertname"] for one in alerts if one["state"] == "firing"}
 
     def found(self, query: str) -> list[object]:
-        """The series that Prometheus finds for a query now.
+        """Return the series that currently match a query.
 
-        :raises OSError: where it takes the query for none, or does not answer.
+        :raises OSError: if Prometheus rejects the query or does not respond.
         """
         url = f"http://{self.address}/api/v1/query?{urlencode({'query': query})}"
         series: list[object] = json.load(urllib.request.urlopen(url, timeout=10))["data"]["result"]
         return series
 
     def watch_head(self) -> None:
-        """Let the head answer for itself, too."""
+        """Enable the head's own monitoring endpoint."""
         self.head = free_address()
         settings = self.home / "etc/head-1.toml"
         settings.write_text(
@@ -114,7 +114,7 @@ class Alarms(RealGrid):
             self.assertEqual(answer.read(), b"ok\n")
 
     def check_dashboard(self) -> None:
-        """Each of its queries finds something in the metrics of a grid that works."""
+        """Check that every dashboard query returns data for a healthy grid."""
         panels = json.loads(DASHBOARD.read_text())["panels"]
         queries = {target["expr"] for panel in panels for target in panel.get("targets", ())}
         self.assertGreater(len(queries), 15)
@@ -124,8 +124,9 @@ class Alarms(RealGrid):
             time.sleep(0.5)
 
     def test_alarms(self) -> None:
-        """A chunk server that dies raises one alarm, which ends when the server is back. The
-        dashboard shows something everywhere."""
+        """A dead chunk server fires one alert until it returns, and every dashboard panel has
+        data.
+        """
         prometheus = shutil.which("prometheus")
         if prometheus is None:
             raise SkipTest("prometheus is not installed")

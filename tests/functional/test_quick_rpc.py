@@ -1,4 +1,4 @@
-"""Questions by a blocking socket, answered by a head on loopback."""
+"""Tests for the quick client's blocking RPC against a head on loopback."""
 
 from __future__ import annotations
 
@@ -35,12 +35,14 @@ ASKED = STAT, field(PATH, "/a"), NODE
 
 
 class HeadCase(TestCase):
-    """With heads on loopback, and who asks them."""
+    """Base class with helpers for starting heads on loopback and configuring a client."""
 
     timeout = 60
 
     async def listen(self, answering: Answering, name: str = "head-1") -> Address:
-        """Where somebody with this certificate answers all looks so, and says to be head-1."""
+        """Start a fake head-1 with certificate `name` that answers Stat and List; return its
+        address.
+        """
         network = TlsNetwork(reactor, credentials(name), reactor)
         runtime = Runtime(
             clock=reactor,
@@ -60,7 +62,7 @@ class HeadCase(TestCase):
         return listener.address
 
     def config(self, *heads: Address, name: str = "alice") -> str:
-        """A client's configuration."""
+        """Write a client configuration file and return its path."""
         papers = folder().absolute()
         tls = {"certificate": f"{papers}/{name}.pem", "authority": f"{papers}/ours/ca.pem"}
         file = Path(self.mktemp())
@@ -72,7 +74,7 @@ class HeadCase(TestCase):
 
 class QuestionTests(HeadCase):
     def setUp(self) -> None:
-        self.patch(rpc, "TIMEOUT_SECONDS", 15.0)  # this machine may have other work
+        self.patch(rpc, "TIMEOUT_SECONDS", 15.0)  # the machine may be under load
         self.patch(rpc, "CONNECT_SECONDS", 15.0)
 
     def questions(self, *heads: Address, name: str = "alice") -> LeaderConnection:
@@ -85,7 +87,7 @@ class QuestionTests(HeadCase):
         return Node.FromString(await deferToThread(questions.ask, *ASKED))
 
     async def test_leader(self) -> None:
-        """The head that leads is found by what another says, or where that one is away."""
+        """The leader is found by following a redirect or by skipping an unreachable head."""
         leader = await self.listen(lambda request: Node(path="/a", size=7))
 
         def point(request: object) -> None:
@@ -105,7 +107,7 @@ class QuestionTests(HeadCase):
         self.assertEqual(Node.FromString(await deferToThread(questions.ask, *ASKED)).size, 7)
 
     async def test_refused(self) -> None:
-        """What the leader has against the request is the answer."""
+        """An error from the leader is raised to the caller."""
 
         def refuse(request: object) -> None:
             raise NoSuchPath("no such file or folder", "/a")
@@ -114,8 +116,8 @@ class QuestionTests(HeadCase):
             await self.ask(await self.listen(refuse))
         self.assertEqual(str(caught.exception), "/a: no such file or folder")
 
-    async def test_left_to_the_client(self) -> None:
-        """Whoever is busy, silent or away is the client's to wait for."""
+    async def test_falls_back_to_full_client(self) -> None:
+        """A busy, silent or unreachable head raises NeedsFullClient."""
         self.patch(rpc, "TIMEOUT_SECONDS", 0.5)
 
         def be_busy(request: object) -> None:
@@ -127,7 +129,7 @@ class QuestionTests(HeadCase):
                 await self.ask(head)
 
     async def test_impostors(self) -> None:
-        """Nobody is asked who has no head's certificate of this grid that is valid today."""
+        """No request is sent to a peer without a valid head certificate of this grid."""
         asked: list[object] = []
         for name in ("stranger", "old", "alice"):
             with self.assertRaises(NeedsFullClient):
@@ -135,17 +137,17 @@ class QuestionTests(HeadCase):
         self.assertEqual(asked, [])
 
     def test_own_certificate(self) -> None:
-        """One that has ended, or will soon, is the client's to tell of and to renew."""
+        """An expired, expiring or not yet valid certificate is left to the full client."""
         head = Address("127.0.0.1", 1)
         self.questions(head)
         self.assertRaises(NeedsFullClient, self.questions, head, name="old")
         now = time.time()
-        for days in (300, -30):  # as by a clock that is behind
+        for days in (300, -30):  # -30 simulates a clock that is behind
             self.patch(time, "time", lambda days=days: now + days * 86400)
             self.assertRaises(NeedsFullClient, self.questions, head)
 
-    def test_times(self) -> None:
-        """They are read as Python's own function reads them."""
+    def test_certificate_times(self) -> None:
+        """Certificate times are parsed as `ssl.cert_time_to_seconds` parses them."""
         for text in (
             "Jan  5 09:34:43 2018 GMT",
             "Dec 31 23:59:59 2049 GMT",
@@ -154,7 +156,7 @@ class QuestionTests(HeadCase):
             self.assertEqual(rpc._seconds_of(text), ssl.cert_time_to_seconds(text))
 
     def test_configuration(self) -> None:
-        """One with a setting that is not allowed is the client's to complain of, needed or not."""
+        """An invalid setting raises NeedsFullClient, even if the quick client does not use it."""
         file = self.config(Address("127.0.0.1", 1))
         written = Path(file).read_text()
         for more, is_fine in {
@@ -170,8 +172,8 @@ class QuestionTests(HeadCase):
         Path(file).write_text(written.replace("[grid]", "[grid]\nchunk_bytes = 5"))
         self.assertRaises(NeedsFullClient, LeaderConnection, file)
 
-    def test_notes_around_the_authority(self) -> None:
-        """Its file may have been through an editor, which put a mark before it."""
+    def test_authority_file_with_bom_and_comment(self) -> None:
+        """The authority file may start with a byte order mark and a comment."""
         file = folder() / "ours" / "ca.pem"
         as_it_was = file.read_bytes()
         self.addCleanup(file.write_bytes, as_it_was)
@@ -179,8 +181,7 @@ class QuestionTests(HeadCase):
         self.questions(Address("127.0.0.1", 1))
 
     def test_slow_steps(self) -> None:
-        """A host that is looked for without end, and a peer that says nothing, are given up in
-        time, and together they take no longer than one."""
+        """Hanging DNS lookups and silent peers time out under one overall deadline."""
         self.patch(rpc, "TIMEOUT_SECONDS", 0.5)
         over = Event()
         self.addCleanup(over.set)

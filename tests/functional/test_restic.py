@@ -1,4 +1,4 @@
-"""Restic, where it is installed, keeps its backups in a grid whose machines fail meanwhile."""
+"""Test restic, if it is installed, against a grid whose nodes fail during the backups."""
 
 from __future__ import annotations
 
@@ -34,8 +34,7 @@ class Backups(RealGrid):
         self.assertEqual(process.returncode, 0, out)
 
     def test_while_nodes_die(self) -> None:
-        """Backups are made, thinned out and read again while a chunk server and the leading head
-        die."""
+        """Backup, prune and restore succeed although a chunk server and the leader are killed."""
         if RESTIC is None:
             raise SkipTest("there is no restic")
         self.filegrid("up", "--home", str(self.home), "--health", "0", "--chunk-servers", "4")

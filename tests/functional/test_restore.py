@@ -1,4 +1,4 @@
-"""Real grids that lose all their heads, with kill -9 and rm -r, and come back."""
+"""Test the recovery of real grids whose heads are all killed and their data deleted."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from filegrid.deploy.local_grid import LocalGrid
 from tests.functional.case import MIB, RealGrid
 
 CHUNK = 2 * MIB
-"""Each has a file of its own, which can be taken away."""
+"""Large enough that each chunk has its own file, which a test can delete."""
 
 
 class LostHeads(RealGrid):
@@ -40,7 +40,7 @@ class LostHeads(RealGrid):
             shutil.rmtree(self.home / "nodes" / f"head-{number}")
 
     def snapshot(self, top: Path | None = None) -> dict[str, int]:
-        """Every file of the old home, or of another folder, and how long it is."""
+        """Return the size of every file under `top`, by default the old home."""
         return {
             str(Path(folder) / name): (Path(folder) / name).stat().st_size
             for folder, _, names in os.walk(top or self.home)
@@ -48,7 +48,7 @@ class LostHeads(RealGrid):
         }
 
     def test_restore(self) -> None:
-        """From a backup all is there that was there then; the old home stays as it was."""
+        """A restore recovers the files in the backup and leaves the old home unchanged."""
         self.up()
         big = self.make_file("big", 5 * CHUNK + 123)
         self.filegrid("put", str(big), "/big")
@@ -59,7 +59,7 @@ class LostHeads(RealGrid):
         self.filegrid("backup", str(self.files / "b"), code=7)
         self.filegrid("put", str(big), "/young")
         into_new = ("--home", str(self.new), "--chunk-data", str(self.home))
-        self.filegrid("restore", str(backup), *into_new, code=2)  # it runs
+        self.filegrid("restore", str(backup), *into_new, code=2)  # the old grid is still running
 
         self.lose_heads()
         self.filegrid("down", "--home", str(self.home))
@@ -81,13 +81,13 @@ class LostHeads(RealGrid):
         self.assertEqual(self.snapshot(), before)
 
     def test_rebuild(self) -> None:
-        """Without any head or backup the chunks alone tell the files; parts go to /lost+found."""
+        """A rebuild recovers files from chunks alone, and puts incomplete ones in /lost+found."""
         self.up()
         big = self.make_file("big", 5 * CHUNK + 123)
         exact = self.make_file("exact", 2 * CHUNK)
         self.filegrid("mkdir", "/d")
         self.filegrid("put", str(big), "/d/big")
-        with exact.open("rb") as stream:  # nobody knows its length before its end
+        with exact.open("rb") as stream:  # the length is not known in advance
             piped = self.begin("put", "-", "/exact", stdin=stream)
             _, err = piped.communicate(timeout=120)
         self.assertEqual(piped.returncode, 0, err)
@@ -112,8 +112,8 @@ class LostHeads(RealGrid):
         self.assertEqual((self.files / "part").read_bytes(), big.read_bytes()[3 * CHUNK :])
         self.filegrid("put", str(big), "/new")
 
-    def test_further_disks(self) -> None:
-        """What lies on a chunk server's further disks is found as well."""
+    def test_additional_disks(self) -> None:
+        """A rebuild also finds the chunks on a chunk server's additional disks."""
         disk = self.files / "disk"
         self.filegrid(
             *("up", "--home", str(self.home), "--heads", "1", "--health", "0", "--gateways", "0"),
@@ -128,7 +128,7 @@ class LostHeads(RealGrid):
         shutil.rmtree(self.home / "nodes" / "head-1")
         before = self.snapshot(disk)
         into_new = ("--home", str(self.new), "--chunk-data", str(self.home))
-        self.filegrid("restore", *into_new, code=3)  # the grid has kept no backup yet
+        self.filegrid("restore", *into_new, code=3)  # the grid has no backup yet
         self.assertEqual(list(self.files.glob("disk-*")), [])
         made = json.loads(self.filegrid("rebuild", *into_new, "--json"))
         self.assertEqual((made["chunks"], made["found"], made["lost"]), (12, 1, []))
@@ -140,12 +140,12 @@ class LostHeads(RealGrid):
         self.assertEqual(self.snapshot(disk), before)
 
     def test_one_head_left(self) -> None:
-        """One head's data has all that was answered, also what no backup has."""
+        """One surviving head's data restores every acknowledged change, without a backup."""
         self.up()
         big = self.make_file("big", CHUNK + 123)
         self.filegrid("put", str(big), "/big")
         self.filegrid("mv", "/big", "/renamed")
-        time.sleep(1)  # those that follow hear of it with the leader's next word
+        time.sleep(1)  # followers learn of the commit from the leader's next message
         self.lose_heads(1, 2)
         self.filegrid("down", "--home", str(self.home))
         before = self.snapshot()
@@ -159,7 +159,9 @@ class LostHeads(RealGrid):
         self.assertSame(big, self.files / "out")
 
     def test_damaged_log(self) -> None:
-        """The only head's log is damaged: nobody is told to remove it, and all names are saved."""
+        """If the only head's log is corrupt, the error says to keep it, and a restore recovers all
+        names.
+        """
         self.up("--heads", "1", "--chunk-servers", "1", "--set", "grid.replication=1")
         big = self.make_file("big", CHUNK + 123)
         self.filegrid("put", str(big), "/big")
@@ -181,12 +183,12 @@ class LostHeads(RealGrid):
         self.filegrid("get", "/renamed", str(self.files / "out"))
         self.assertSame(big, self.files / "out")
 
-    def test_kept_in_the_grid(self) -> None:
-        """The chunk servers alone give the names back as the last backup in the grid has them."""
+    def test_backup_stored_in_grid(self) -> None:
+        """The namespace can be restored from the latest backup stored on the chunk servers."""
         self.up("--set", "backup.interval_seconds=2")
         big = self.make_file("big", CHUNK + 123)
         self.filegrid("put", str(big), "/big")
-        self.filegrid("mv", "/big", "/renamed")  # which no chunk knows
+        self.filegrid("mv", "/big", "/renamed")  # chunks do not record renames
         self.filegrid("mkdir", "/empty")
         known = self.status()["backups"]["kept"]
         deadline_at = time.monotonic() + 30

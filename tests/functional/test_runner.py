@@ -1,4 +1,4 @@
-"""The reactor's thread behind the blocking face, in a process of its own."""
+"""Tests for the blocking API's reactor thread, each in a separate process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class ReactorThreadTests(SynchronousTestCase):
         self.python = warm_python()
 
     def printed(self, program: str) -> str:
-        """What a program prints that ends well, within a bounded time."""
+        """Run a program with a timeout, assert that it succeeds, and return its output."""
         text = textwrap.dedent(START) + textwrap.dedent(program)
         done = subprocess.run(
             [self.python, "-c", text], capture_output=True, text=True, timeout=30, check=False
@@ -34,7 +34,7 @@ class ReactorThreadTests(SynchronousTestCase):
         return done.stdout
 
     def test_results(self) -> None:
-        """Results and errors of coroutines reach the caller, and the process ends by itself."""
+        """Coroutine results and errors reach the caller, and the process exits normally."""
         printed = self.printed("""
             async def work(failing):
                 await deferLater(runner.reactor, 0.01)
@@ -55,7 +55,7 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertEqual(printed, "5\ngone\nTrue\n")
 
     def test_one_reactor(self) -> None:
-        """Threads that connect at the same time share it."""
+        """Threads that connect concurrently share one reactor."""
         printed = self.printed("""
             from concurrent.futures import ThreadPoolExecutor
 
@@ -66,8 +66,8 @@ class ReactorThreadTests(SynchronousTestCase):
         """)
         self.assertEqual(printed, "1\n")
 
-    def test_strict(self) -> None:
-        """Also where every warning is an error, as some test suites have it."""
+    def test_warnings_as_errors(self) -> None:
+        """The reactor thread works when warnings are treated as errors."""
         printed = self.printed("""
             import warnings
 
@@ -81,11 +81,13 @@ class ReactorThreadTests(SynchronousTestCase):
         """)
         self.assertEqual(printed, "5\n")
 
-    def test_ending(self) -> None:
-        """Threads that outlive the main thread do their work, and so does who cleans up at the end;
-        who waits yet after that is told, and waits for nothing. Nobody waits for threads of ours
-        that have nothing to do."""
-        self.python = sys.executable  # this is about how a process ends
+    def test_process_exit(self) -> None:
+        """Calls from surviving threads and atexit handlers work until the reactor stops.
+
+        After that, pending and new calls fail instead of hanging. Idle worker threads do not delay
+        the exit.
+        """
+        self.python = sys.executable  # this test needs a real interpreter exit
         printed = self.printed("""
             import atexit
             import threading
@@ -120,8 +122,9 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertEqual(printed, "done\n" * 2 + "the process is exiting\n" * 2)
 
     def test_forked(self) -> None:
-        """What was made before a process was forked says so in it, instead of waiting; what is made
-        there works, and so does the parent's."""
+        """A runner inherited across a fork raises an error; a new one and the parent's both
+        work.
+        """
         printed = self.printed("""
             import os
 
@@ -144,7 +147,7 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertEqual(printed.splitlines()[1:], ["5", "5"])
 
     def test_own_thread(self) -> None:
-        """Whoever blocks the reactor's thread is told so, instead of waiting for himself."""
+        """A blocking call from the reactor thread raises an error instead of deadlocking."""
         printed = self.printed("""
             async def work():
                 return runner.run(work)
@@ -157,8 +160,9 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertIn("would deadlock", printed)
 
     def test_interrupt(self) -> None:
-        """Ctrl-C cancels what is under way, waits for it to end, and is raised; so does whatever
-        else the handler of a signal raises, as to bound the time that something takes."""
+        """An exception from a signal handler, such as Ctrl-C, cancels the call, waits, and
+        propagates.
+        """
         printed = self.printed("""
             async def work():
                 try:
@@ -182,8 +186,9 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertEqual(printed, "cancelled\ninterrupted\n" * 2)
 
     def test_quiet(self) -> None:
-        """What nobody waits for fails in silence, and Twisted's log stays off standard error;
-        warnings of the program itself are shown as ever."""
+        """Background failures and Twisted's log stay off stderr; the program's warnings still
+        appear.
+        """
         printed = self.printed("""
             import sys
             import warnings

@@ -1,4 +1,4 @@
-"""Services under a real twistd: how a start that fails is told, and a grid of stand-ins."""
+"""Tests for startup errors under a real twistd, and for a local grid of stub services."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ for package, options in ((filegrid.head, Head), (filegrid.chunk, Chunk)):
 from twisted.scripts.twistd import run
 run()
 """
-"""A twistd whose services do nothing but fail as the name of their data folder says."""
+"""A twistd with stub services that fail according to the name of their data folder."""
 
 HEAD = """
 [node]
@@ -68,7 +68,7 @@ authority = "ca.pem"
 
 
 class Twistd(SynchronousTestCase):
-    """A folder in which services are started."""
+    """Base class with a folder in which to start services."""
 
     def setUp(self) -> None:
         self.folder = Path(self.mktemp()).resolve()
@@ -84,10 +84,10 @@ class Twistd(SynchronousTestCase):
 
 
 class TwistdTests(Twistd):
-    """One line, and an exit code that is not zero."""
+    """Tests that a failed start prints one line and exits with a nonzero code."""
 
     def test_settings(self) -> None:
-        """Settings that cannot be are told before twistd goes to the background."""
+        """Invalid settings are reported before twistd daemonizes."""
         code, said = self.twistd(fault="", flags=("--grid-replication", "0"))
         self.assertEqual(code, 1)
         self.assertEqual(said.count("\n"), 1, said)
@@ -96,7 +96,7 @@ class TwistdTests(Twistd):
         )
 
     def test_start_fails(self) -> None:
-        """A service that raises in startService is one line, in the log as well."""
+        """An error in startService is printed as one line and also logged."""
         code, said = self.twistd("-n", "--logfile", "log", fault="foreign")
         line = f"filegrid-head: {self.folder}/data.foreign: is of another grid\n"
         self.assertEqual((code, said), (1, line))
@@ -104,37 +104,37 @@ class TwistdTests(Twistd):
         self.assertFalse((self.folder / "twistd.pid").exists())
 
     def test_start_fails_in_the_background(self) -> None:
-        """The line reaches the terminal also from a twistd that is in the background already."""
+        """The error reaches the terminal even after twistd has daemonized."""
         code, said = self.twistd(fault="foreign")
         self.assertEqual(code, 1)
         self.assertTrue(said.startswith(f"filegrid-head: {self.folder}/data.foreign: is of"), said)
 
     def test_late(self) -> None:
-        """A start that fails once the reactor runs ends twistd in good order, with exit code 1."""
+        """A startup failure after the reactor starts shuts twistd down cleanly with exit code 1."""
         code, said = self.twistd("-n", "--logfile", "log", fault="late")
         self.assertEqual((code, said), (1, "filegrid-head: disk: hangs\n"))
         self.assertIn("Server Shut Down", (self.folder / "log").read_text())
 
     def test_bug(self) -> None:
-        """A bug is one line too; its traceback is in the log."""
+        """An unexpected exception prints one line, and its traceback is logged."""
         code, said = self.twistd("-n", "--logfile", "log", fault="bug")
         self.assertEqual((code, said.count("\n")), (1, 1), said)
         self.assertIn("Traceback", (self.folder / "log").read_text())
 
 
 class PidFileTests(Twistd):
-    """What an earlier process has left keeps no service from starting."""
+    """Tests that a stale pid file does not prevent a service from starting."""
 
     def start(self, *options: str) -> None:
         self.assertEqual(self.twistd(*options, fault=""), (0, ""))
 
     def end(self, name: str) -> None:
-        """SIGKILL: its pid file stays."""
+        """Kill the process with SIGKILL, which leaves its pid file behind."""
         with contextlib.suppress(FileNotFoundError):
             os.kill(int((self.folder / name).read_text()), signal.SIGKILL)
 
-    def test_number_in_use(self) -> None:
-        """A number that another process has now, or this one, as in a container, is no obstacle."""
+    def test_reused_pid(self) -> None:
+        """A service starts even if the recorded pid has been reused, as in a container."""
         self.addCleanup(self.end, "twistd.pid")
         (self.folder / "twistd.pid").write_text(str(os.getpid()))
         self.start()
@@ -142,7 +142,7 @@ class PidFileTests(Twistd):
         self.start()
 
     def test_another_twistd(self) -> None:
-        """Nor is one that another service has since, which did not write the file."""
+        """A service starts even if the recorded pid now belongs to another twistd service."""
         other, pid_file = self.folder / "other.pid", self.folder / "twistd.pid"
         self.addCleanup(self.end, "other.pid")
         self.addCleanup(self.end, "twistd.pid")
@@ -153,7 +153,9 @@ class PidFileTests(Twistd):
         self.assertNotEqual(pid_file.read_text(), other.read_text())
 
     def test_two_in_one_folder(self) -> None:
-        """The second one's files are called after itself, and the first one's stay as they are."""
+        """A second service names its pid and log files after its node, and leaves the first's
+        alone.
+        """
         self.addCleanup(self.end, "twistd.pid")
         self.addCleanup(self.end, "head-1.pid")
         self.start()
@@ -165,10 +167,10 @@ class PidFileTests(Twistd):
 
 
 class PortTests(SynchronousTestCase):
-    """check_port"""
+    """Tests for `check_port`."""
 
     def test_taken(self) -> None:
-        """A port that is listened on is refused with its address; a free one is not."""
+        """A port in use raises an error that includes its address; a free port does not."""
         with socket.create_server(("127.0.0.1", 0)) as server:
             taken = Address("127.0.0.1", server.getsockname()[1])
             error = self.assertRaises(Unavailable, check_port, taken)
@@ -179,10 +181,10 @@ class PortTests(SynchronousTestCase):
 
 
 class LocalGridTests(SynchronousTestCase):
-    """A grid of processes."""
+    """Tests for a local grid of processes."""
 
-    def test_life(self) -> None:
-        """A grid is made, started, loses a node, gets it back, and is stopped."""
+    def test_lifecycle(self) -> None:
+        """A local grid can be created, started and stopped, and a killed node restarted."""
         grid = LocalGrid(self.mktemp(), [sys.executable, "-c", TWISTD])
         grid.make(Shape(heads=1, health=0, chunk_servers=1))
         for name in grid.nodes:

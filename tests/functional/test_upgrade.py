@@ -1,4 +1,4 @@
-"""A grid of the first release is upgraded node by node, while clients of both are at work."""
+"""Test a rolling upgrade from the first release while old and new clients are running."""
 
 from __future__ import annotations
 
@@ -73,7 +73,9 @@ class Upgrade(RealGrid):
         )
 
     def append(self, environment: dict[str, str], text: str) -> str:
-        """What is in the file then, as the same client reads it."""
+        """Append `text` to the log file, and return the contents that the same client then
+        reads.
+        """
         command = [warm_python(environment.get("PYTHONPATH", "")), "-c", _APPEND, text]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120)
         self.assertEqual(done.returncode, 0, done.stderr)
@@ -91,8 +93,10 @@ class Upgrade(RealGrid):
         return int(str(rows[0][0])) if rows else Level.FIRST
 
     def test_node_by_node(self) -> None:
-        """Neither client sees an error, nothing is lost, and all heads have the same state; the log
-        has its new level once the last head is there, and not before."""
+        """A rolling upgrade causes no client errors or data loss, and all heads agree afterwards.
+
+        The log's feature level rises only after the last head is upgraded.
+        """
         self.environment = self.old_environment
         self.filegrid(
             *("up", "--home", str(self.home), "--chunk-servers", "4", "--health", "1"),
@@ -111,7 +115,7 @@ class Upgrade(RealGrid):
         first = next(node for node in nodes if node in heads)
         for node in nodes:
             if node == last:
-                self.restart(first, old=True)  # until now everything can be undone
+                self.restart(first, old=True)  # a downgrade is still possible
                 self.assertEqual([self.level(head) for head in heads], [Level.FIRST] * 3)
                 self.restart(first)
             self.restart(node)
@@ -126,7 +130,7 @@ class Upgrade(RealGrid):
             said, error = client.communicate("", timeout=120)
             self.assertEqual(client.returncode, 0, error)
             print("client:", said.strip())
-        # What only the new log can carry is there for old clients as well.
+        # Old clients can also read data that needs the new log level.
         self.assertEqual(self.append(self.new_environment, "new,"), "new,")
         self.assertEqual(self.append(self.new_environment, "new,"), "new,new,")
         self.assertEqual(self.append(self.old_environment, "old,"), "new,new,old,")
@@ -140,4 +144,5 @@ class Upgrade(RealGrid):
             self.assertEqual(rows[0], rows[1], table)
             self.assertEqual(rows[0], rows[2], table)
         self.environment = self.old_environment
-        self.filegrid("start", "head-1", "--home", str(self.home), code=5)  # there is no way back
+        # a downgrade is now refused
+        self.filegrid("start", "head-1", "--home", str(self.home), code=5)

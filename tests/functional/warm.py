@@ -1,12 +1,12 @@
-"""A Python that has imported FileGrid already.
+"""A fork server that has already imported FileGrid.
 
-Importing is most of what a node or a command costs in a test. :func:`warm_python` is a program to
-use in the place of ``sys.executable``, with ``-c``: whatever it is told to run is forked from one
-process that has imported all of FileGrid, and goes on from there as it would have by itself. Nodes
-that such a process starts are started the same way.
+Imports dominate the cost of a node or a command in tests. :func:`warm_python` returns a program
+that replaces ``sys.executable`` for ``-c`` commands. Each command is forked from one process that
+has imported all of FileGrid, and then runs as usual. Nodes started by such a command are forked in
+the same way.
 
-What a test needs of the true start of a process, such as what it imports, or its network namespace,
-it has from ``sys.executable`` alone.
+A test that depends on real process startup, such as imports or network namespaces, must use
+``sys.executable``.
 """
 
 from __future__ import annotations
@@ -44,17 +44,19 @@ while request:
     request = request[server.send(request):]
 os._exit((server.recv(1) or b"\\xff")[0])
 """
-"""Hands over its arguments, folder, environment and standard streams, and ends as the fork does."""
+"""A stub that sends its arguments, working directory, environment and standard streams to the
+server, and exits with the child's exit code.
+"""
 
 _ROOM = "-" * 8192
-"""An argument in whose place forks write their own, for those who look for them by `ps`."""
+"""A placeholder argument that each child overwrites with its own arguments, for `ps`."""
 
 
 @functools.cache
 def warm_python(import_path: str = os.environ.get("PYTHONPATH", "")) -> str:
-    """The program's path. The process that it forks ends with this one.
+    """Start the fork server, which exits with this process, and return the stub's path.
 
-    :param import_path: its PYTHONPATH, where another release may be.
+    :param import_path: the server's PYTHONPATH, which can select another release.
     """
     server = subprocess.Popen(
         [sys.executable, __file__, _ROOM],
@@ -74,9 +76,9 @@ def serve() -> None:
     program, address = folder / "python", str(folder / "socket")
     program.write_text(PROGRAM.format(python=sys.executable, address=address))
     program.chmod(0o700)
-    sys.executable = str(program)  # with which forks start nodes
+    sys.executable = str(program)  # children start nodes through the stub too
     import_all()
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # nobody waits for those who answer
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # reap request handlers automatically
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(address)
         listener.listen(64)
@@ -91,21 +93,21 @@ def serve() -> None:
 
 
 def import_all() -> None:
-    """All but the reactor, which no two processes can share."""
+    """Import all of FileGrid, but not the reactor, which processes cannot share."""
     import filegrid
 
     for found in pkgutil.walk_packages(filegrid.__path__, "filegrid."):
-        # An extra is not installed, or the library that it needs.
+        # An optional dependency or its shared library may be missing.
         with contextlib.suppress(ModuleNotFoundError, OSError):
             importlib.import_module(found.name)
     importlib.import_module("twisted.scripts.twistd")
     assert "twisted.internet.reactor" not in sys.modules
     gc.collect()
-    gc.freeze()  # no fork has to copy what its collections would touch
+    gc.freeze()  # avoids copy-on-write during garbage collection in children
 
 
 def answer(connection: socket.socket) -> NoReturn:
-    """Have a fork of this process be who was asked for, and tell how it ended."""
+    """Run the requested command in a child process, and send back its exit code."""
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     head, streams, _, _ = socket.recv_fds(connection, 4, 3)
     with connection.makefile("rb") as stream:
@@ -125,7 +127,7 @@ def answer(connection: socket.socket) -> NoReturn:
         os.close(number)
     ended = os.pidfd_open(child)
     if ended not in select.select([connection.fileno(), ended], [], [])[0]:
-        os.kill(child, signal.SIGKILL)  # as was who asked
+        os.kill(child, signal.SIGKILL)  # the stub was killed
     code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
     with contextlib.suppress(BrokenPipeError):
         connection.send(bytes([code % 256]))
@@ -133,7 +135,7 @@ def answer(connection: socket.socket) -> NoReturn:
 
 
 def run(program: str, arguments: list[str]) -> NoReturn:
-    """As ``python -c`` does. Only modules are not taken apart at the end, which costs the most."""
+    """Run `program` like ``python -c``, but skip the slow module teardown at exit."""
     sys.path[0] = ""
     sys.argv = ["-c", *arguments]
     sys.modules["__main__"] = main = ModuleType("__main__")
@@ -153,7 +155,7 @@ def run(program: str, arguments: list[str]) -> NoReturn:
 
 
 def show_arguments(arguments: list[str]) -> None:
-    """Have them where the kernel tells others of them."""
+    """Overwrite this process's command line, as shown in /proc, with `arguments`."""
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     start, end = int(fields[45]), int(fields[46])  # arg_start and arg_end, see proc(5)
     shown = "\0".join(arguments).encode()[: end - start - 1]

@@ -1,5 +1,4 @@
-"""A simulated grid with S3 before it: a gateway that acts for one key, and botocore's signature on
-each request."""
+"""A simulated grid with an S3 gateway and one access key, whose requests botocore signs."""
 
 from __future__ import annotations
 
@@ -17,7 +16,7 @@ from tests.grid.case import GridCase
 
 
 class Got(NamedTuple):
-    """An answer as it came."""
+    """A response from the gateway."""
 
     status: int
     headers: dict[str, str]
@@ -25,7 +24,7 @@ class Got(NamedTuple):
 
     @property
     def root(self) -> Element:
-        """Of its document, with bare names."""
+        """The root element of the XML body, with namespaces removed."""
         root = fromstring(self.body)
         for element in root.iter():
             element.tag = element.tag.rpartition("}")[2]
@@ -33,7 +32,7 @@ class Got(NamedTuple):
 
     @property
     def code(self) -> str:
-        """Of a refusal."""
+        """The S3 error code."""
         return self.text("Code")
 
     def text(self, path: str) -> str:
@@ -44,11 +43,11 @@ class Got(NamedTuple):
 
 
 class S3Case(GridCase):
-    """With one bucket, `photos`, and a key of the name `tester`."""
+    """Base class with one bucket, `photos`, and an access key named `tester`."""
 
     def setUp(self) -> None:
         super().setUp()
-        self.grid.advance(2)  # the heads agree on what they know
+        self.grid.advance(2)  # let the heads agree on the feature level
         self.operator = self.new_client("operator", role=Role.OPERATOR)
         self.gateway = self.new_client("gateway-1", role=Role.GATEWAY)
         self.callers = Callers(self.gateway)
@@ -62,7 +61,7 @@ class S3Case(GridCase):
         super().tearDown()
 
     def sign(self, method: str, path: str, *what: Any, **options: Any) -> Request:
-        """As :func:`tests.gateway.s3.signed.signed`, with the key, by the clock of the grid."""
+        """Return a request signed with this test's key at the grid's current time."""
         options.setdefault("access_key", self.key.access_key)
         options.setdefault("secret_key", self.key.secret_key)
         now = self.gateway.access.runtime.wall_seconds()

@@ -1,4 +1,4 @@
-"""Requests as botocore signs them: what it signs, the gateway has to take."""
+"""Build requests signed by botocore, which the gateway must accept."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ HOST = "grid.example:8443"
 
 
 def address(path: str, query: Sequence[tuple[str, str]] = ()) -> str:
-    """A URL as SDKs write it: all but letters, digits and `-_.~/` percent-encoded."""
+    """Return a URL encoded as SDKs do, escaping all but letters, digits and `-_.~/`."""
     pairs = [f"{quote(name, safe='-_.~')}={quote(value, safe='-_.~')}" for name, value in query]
     behind = "?" + "&".join(pairs) if pairs else ""
     return f"https://{HOST}{quote(path, safe='-_.~/')}{behind}"
@@ -40,11 +40,14 @@ def signed(
     secret_key: str = SECRET_KEY,
     payload: str | None = None,
 ) -> Request:
-    """:param expires: seconds, of a link; by default the headers are signed.
-    :param payload: what is said of the body instead of its SHA-256.
+    """Return a request with a Signature Version 4 signature.
+
+    :param expires: the lifetime of a presigned URL in seconds; by default the signature is in a
+        header.
+    :param payload: the value to sign instead of the body's SHA-256.
     """
     credentials = Credentials(access_key, secret_key)
-    body = b"".join(pieces) if expires is None else b""  # a link is signed without one
+    body = b"".join(pieces) if expires is None else b""  # presigned URLs do not sign the body
     sent = AWSRequest(method, address(path, query), dict(headers or {}), body)
     auth: Any
     if expires is None:

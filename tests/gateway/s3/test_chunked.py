@@ -1,4 +1,4 @@
-"""Bodies in the framing `aws-chunked`, and their checksums."""
+"""Tests for `aws-chunked` request bodies and their checksums."""
 
 from __future__ import annotations
 
@@ -53,13 +53,13 @@ def decode(data: bytes, cuts: list[int], body: ChunkedBody) -> bytes:
 class Chunks(SynchronousTestCase):
     @given(st.lists(st.integers(0, 70000), max_size=5))
     def test_signed(self, cuts: list[int]) -> None:
-        """AWS's own example is right, however the bytes are split."""
+        """AWS's documented example decodes correctly, however the input is split."""
         body = ChunkedBody(chain(), trailer=False)
         self.assertEqual(decode(example(), cuts, body), b"a" * 66560)
         self.assertTrue(body.is_whole)
 
     def test_changed(self) -> None:
-        """A bit that changed in a signed chunk, its size or its signature is found."""
+        """A flipped bit in a signed chunk's data, size or signature is detected."""
         for at in (0, 20, 200, 65700, 66000, len(example()) - 20):
             data = bytearray(example())
             data[at] ^= 1
@@ -67,7 +67,7 @@ class Chunks(SynchronousTestCase):
 
     @given(st.binary(max_size=300), st.lists(st.integers(0, 1000), max_size=8), st.integers(1, 99))
     def test_trailer(self, data: bytes, cuts: list[int], size: int) -> None:
-        """What botocore frames comes out as it was, with its checksum, however it is split."""
+        """A body framed by botocore decodes with its trailing checksum, however it is split."""
         wrapper = AwsChunkedWrapper(io.BytesIO(data), Crc32Checksum, "x-amz-checksum-crc32", size)
         body = ChunkedBody(None, trailer=True)
         self.assertEqual(decode(wrapper.read(), cuts, body), data)
@@ -76,8 +76,8 @@ class Chunks(SynchronousTestCase):
         self.assertEqual(body.fields, {"x-amz-checksum-crc32": expected})
 
     @given(st.lists(st.integers(0, 1000), max_size=8))
-    def test_bare_lines(self, cuts: list[int]) -> None:
-        """Programs in Go end the lines of a trailer in a way of their own."""
+    def test_go_trailer_line_endings(self, cuts: list[int]) -> None:
+        """The nonstandard trailer line endings sent by Go clients are accepted."""
         body = ChunkedBody(None, trailer=True)
         data = b"3\r\nabc\r\n0\r\nx-amz-checksum-crc32:AAAAAA==\n\r\n\r\n"
         self.assertEqual(decode(data, cuts, body), b"abc")
@@ -85,7 +85,7 @@ class Chunks(SynchronousTestCase):
         self.assertEqual(body.fields, {"x-amz-checksum-crc32": "AAAAAA=="})
 
     def test_signed_trailer(self) -> None:
-        """The headers behind the last chunk are signed as well, where the chunks are."""
+        """If the chunks are signed, the trailer's signature is verified too."""
         key, last, text = signing_key(KEY, "20130524", "us-east-1", "s3"), SEED, ""
         line = b"x-amz-checksum-crc32:AAAAAA=="
         for kind, digests in [
@@ -105,7 +105,9 @@ class Chunks(SynchronousTestCase):
                 self.assertRaises(S3Error, decode, changed, [], body)
 
     def test_malformed(self) -> None:
-        """Framing that is none is refused, with bounded memory; one cut short is not whole."""
+        """Malformed or oversized framing is rejected, and a truncated body is reported as
+        incomplete.
+        """
         for data in (
             b"abc",
             b"zz\r\n",
@@ -128,7 +130,7 @@ class Chunks(SynchronousTestCase):
 
 class Sums(SynchronousTestCase):
     def test_known(self) -> None:
-        """The check values that are published for the digits 1 to 9."""
+        """Each algorithm produces the published check value for "123456789"."""
         known = {
             "crc32": "cbf43926",
             "crc32c": "e3069283",
@@ -144,7 +146,7 @@ class Sums(SynchronousTestCase):
             sums.check(name, checksums.encoded(bytes.fromhex(known[name])))
 
     def test_wrong(self) -> None:
-        """One that does not match is told apart from one that is none, and from an unknown one."""
+        """Mismatched, malformed and unsupported checksums produce different errors."""
         sums = checksums.Checksums(["crc32"])
         for text, code in [
             ("AAAAAQ==", "BadDigest"),

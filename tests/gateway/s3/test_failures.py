@@ -1,4 +1,4 @@
-"""What programs see on bad days: heads that die, and a grid that is full."""
+"""Tests for S3 requests during leader failover and on a full grid."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ class LeaderDies(S3Case):
     health = 3
 
     def suffer(self, request: Request, after_seconds: float) -> Got:
-        """The answer to a request during which the leading head is killed."""
+        """Kill the leader during a request, and return the response."""
         asking = self.begin(self._send(request))
         self.grid.advance(after_seconds)
         leader = self.grid.leader()
@@ -28,8 +28,7 @@ class LeaderDies(S3Case):
         return got
 
     def test_each_phase(self) -> None:
-        """An upload in parts goes on by itself, whichever of its requests the leader's death
-        meets, and however far that one is."""
+        """A multipart upload succeeds even if the leader dies during each of its requests."""
         self.patch(complete_upload, "MIN_PART_BYTES", CHUNK)
         data = content(5 * CHUNK)
         begun = self.suffer(self.sign("POST", "/photos/k", [("uploads", "")]), 0.0)
@@ -52,7 +51,7 @@ class Full(S3Case):
     settings = {"chunk_bytes": CHUNK}
 
     def test_full(self) -> None:
-        """Who finds no room is told so in S3's words, and nothing is there of what he sent."""
+        """An upload that exceeds the quota gets InsufficientStorage and stores nothing."""
         self.run_(self.operator.set_policy("/photos", quota_bytes=3 * CHUNK))
         for pieces in ((content(4 * CHUNK),), (content(CHUNK), content(3 * CHUNK))):
             size = sum(map(len, pieces))
@@ -62,7 +61,7 @@ class Full(S3Case):
                 self.run_(self.client.stat("/photos/x"))
 
     def test_longest_key(self) -> None:
-        """Keys have up to 1,024 bytes, as S3 has it."""
+        """Keys can be up to 1,024 bytes long, as in S3."""
         key = "/".join(["n" * 204] * 5)
         self.assertEqual(len(key), 1024)
         self.store(key)

@@ -1,4 +1,4 @@
-"""Listings in pages, as clients read them."""
+"""Tests for paginated object listings."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ class Listings(S3Case):
             self.store(key, b"1")
 
     def test_pages(self) -> None:
-        """Pages of any length add up to all keys, in order, in all three listings."""
+        """All three listing operations return every key in order, for any page size."""
         for kind, begin, following in [
             ([("list-type", "2")], "continuation-token", "NextContinuationToken"),
             ([], "marker", "NextMarker"),
@@ -39,7 +39,7 @@ class Listings(S3Case):
                 self.assertEqual(found, sorted(self.keys), (kind, size))
 
     def test_groups(self) -> None:
-        """With a delimiter each group is told once, also over the edge of a page."""
+        """With a delimiter, each common prefix appears once, even across pages."""
         for size in ("1", "2", "1000"):
             groups: list[str] = []
             keys: list[str] = []
@@ -61,7 +61,7 @@ class Listings(S3Case):
             self.assertEqual(keys, ["a b", "a&<", "a-b", "a0"])
 
     def test_odd_requests(self) -> None:
-        """No page at all, nonsense, and what is not there."""
+        """Listings handle max-keys=0, invalid arguments, start-after and control characters."""
         page = self.ask("GET", "/photos", [("max-keys", "0")])
         self.assertEqual((page.text("IsTruncated"), page.texts("Contents/Key")), ("false", []))
         for query in (("max-keys", "-1"), ("max-keys", "x"), ("encoding-type", "x")):
@@ -73,7 +73,7 @@ class Listings(S3Case):
         self.assertNotIn(b"\x01", page.body)
 
     def test_uploads_are_hidden(self) -> None:
-        """Parts that wait for their end are in no listing, and no page is short for them."""
+        """Incomplete multipart uploads are not listed and do not shorten a page."""
         for number in range(3):
             self.ask("POST", f"/photos/u{number}", [("uploads", "")])
         page = self.ask("GET", "/photos", [("max-keys", "2")])

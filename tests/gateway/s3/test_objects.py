@@ -1,4 +1,4 @@
-"""Objects and buckets over a whole grid in memory."""
+"""Tests for S3 objects and buckets on a simulated grid."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ DELETE_ONE = b"<Delete><Object><Key>key</Key></Object></Delete>"
 
 
 class Stalled(BytesBody):
-    """One that ends in silence."""
+    """A request body that stalls after its data."""
 
     def __init__(self, data: bytes, length: int) -> None:
         super().__init__(data, length=length)
@@ -37,7 +37,7 @@ class Objects(S3Case):
     settings = {"chunk_bytes": CHUNK, "collection_grace_seconds": 5}
 
     def test_whole(self) -> None:
-        """An object comes back with its type and metadata, and is a file of the grid."""
+        """An object keeps its content type and metadata, and is an ordinary file in the grid."""
         data = content(3 * CHUNK + 5)
         put = self.store(
             "a/b c+d%&ü.jpg",
@@ -61,7 +61,7 @@ class Objects(S3Case):
         self.assertEqual(stat.metadata["camera"], "old")
 
     def test_no_page_runs(self) -> None:
-        """A link to a page that somebody stored opens it without the rights of this origin."""
+        """HTML is served with a sandbox policy, so it cannot act with the gateway's origin."""
         self.store("a", b"<script>", content_type="text/html")
         self.store("b", b"%PDF", content_type="application/pdf")
         as_page = [("response-content-type", "text/html")]
@@ -74,14 +74,14 @@ class Objects(S3Case):
             self.assertEqual(got.headers.get("content-security-policy"), policy)
 
     def test_below_a_file(self) -> None:
-        """Nothing is below a file: that is no key, and not there for whoever looks or removes."""
+        """A key below a file does not exist: GET and HEAD return 404, and DELETE succeeds."""
         self.store("file")
         self.assertEqual(self.ask("HEAD", "/photos/file/below").status, 404)
         self.assertEqual(self.ask("GET", "/photos/file/below").code, "NoSuchKey")
         self.assertEqual(self.ask("DELETE", "/photos/file/below").status, 204)
 
     def test_by_other_doors(self) -> None:
-        """What was stored in another way can be read, and its ETag is no MD5 that is wrong."""
+        """A file written outside S3 is readable and has no stale MD5 ETag or checksum."""
         self.put("/photos/new", b"some")
         got = self.ask("GET", "/photos/new")
         self.assertEqual(got.body, b"some")
@@ -94,7 +94,7 @@ class Objects(S3Case):
         self.assertNotIn("x-amz-checksum-crc32", got.headers)
 
     def test_framed(self) -> None:
-        """What the newest SDKs send over TLS: chunks without signatures, a checksum behind them."""
+        """Unsigned chunks with a trailing checksum, as current SDKs send over TLS, are verified."""
         data = content(2 * CHUNK + 77)
         for changed in (False, True):
             framed = AwsChunkedWrapper(io.BytesIO(data), Crc32Checksum, "x-amz-checksum-crc32")
@@ -121,7 +121,7 @@ class Objects(S3Case):
                 self.assertEqual(got.headers["x-amz-checksum-crc32"], crc.b64digest())
 
     def test_not_as_said(self) -> None:
-        """A body that is shorter, longer or another than was said is stored nowhere."""
+        """A body that does not match its declared length or digest is not stored."""
         for size in (100, 5 * CHUNK):
             data = content(size)
             good = self.sign("PUT", "/photos/x", (), {}, data)
@@ -145,7 +145,7 @@ class Objects(S3Case):
                     self.run_(self.client.stat("/photos/x"))
 
     def test_vanished(self) -> None:
-        """A client that goes away in the middle leaves nothing behind."""
+        """An upload whose client disconnects leaves no object and no chunks."""
         data = content(8 * CHUNK)
         request = self.sign("PUT", "/photos/x", (), {}, data)
         putting = self.begin(self.s3(replace(request, body=Stalled(data[: 3 * CHUNK], len(data)))))
@@ -158,7 +158,7 @@ class Objects(S3Case):
         self.assertEqual(self.ask("GET", "/photos/x").code, "NoSuchKey")
 
     def test_ranges(self) -> None:
-        """Parts of an object, with all that clients ask for."""
+        """Range requests return the right bytes; invalid ranges are ignored or get 416."""
         self.store("ten", b"0123456789")
         for text, status, body in [
             ("bytes=2-4", 206, b"234"),
@@ -181,7 +181,7 @@ class Objects(S3Case):
         self.assertEqual(got.headers["content-range"], "bytes 1-2/10")
 
     def test_conditions(self) -> None:
-        """Reading and writing only what is, or is not, the version that is known."""
+        """GET and PUT honour conditional headers."""
         etag = self.store("k", b"1").headers["etag"]
         bare, late, early = (
             etag.strip('"'),
@@ -217,7 +217,7 @@ class Objects(S3Case):
         self.assertEqual(self.ask("PUT", "/photos/l", (), {"if-none-match": "*"}, b"2").status, 200)
 
     def test_copy(self) -> None:
-        """A copy has the bytes and ETag of its source, and its metadata or others."""
+        """A copy has its source's data and ETag, and either the source's or new metadata."""
         etag = self.store("from", content(2 * CHUNK), x_amz_meta_a="1").headers["etag"]
         source = {"x-amz-copy-source": "/photos/from"}
         got = self.ask("PUT", "/photos/deep/er/to", headers=source)
@@ -238,7 +238,7 @@ class Objects(S3Case):
             self.assertEqual(self.ask("PUT", "/photos/n", headers=headers).code, code)
 
     def test_link(self) -> None:
-        """A symbolic link that was stored in another way is read and copied as what it leads to."""
+        """GET and copy follow a symbolic link, and DELETE removes only the link."""
         self.store("file", b"text")
         link = FileWriter(
             context=self.client.access,
@@ -253,14 +253,15 @@ class Objects(S3Case):
         self.assertEqual(self.ask("PUT", "/photos/copy", (), source).status, 200)
         self.assertEqual(self.ask("GET", "/photos/copy").body, b"text")
         tag = self.ask("HEAD", "/photos/link").headers["etag"]
-        for said, status in (('"x"', 412), (tag, 204)):  # it is what one reads that counts
+        for said, status in (('"x"', 412), (tag, 204)):  # If-Match uses the target's ETag
             gone = self.ask("DELETE", "/photos/link", headers={"if-match": said})
             self.assertEqual(gone.status, status)
         self.assertEqual(self.ask("GET", "/photos/file").body, b"text")
 
     def test_folders(self) -> None:
-        """Folders come with the first key in them and go with the last. One that is a key is there
-        until it is removed itself, whatever else is in it."""
+        """Implicit folders exist while they contain keys; a folder key exists until it is
+        deleted.
+        """
         self.assertEqual(self.ask("PUT", "/photos/made/").status, 200)
         self.store("made/x")
         self.store("a/b/c")
@@ -284,8 +285,7 @@ class Objects(S3Case):
         return found.texts("Contents/Key") + found.texts("CommonPrefixes/Prefix")
 
     def test_folders_of_others(self) -> None:
-        """S3 shows no folder that the command made, or left: it knows only keys. Nor does it remove
-        one, but with its bucket."""
+        """S3 neither lists nor deletes empty folders that were created or left outside S3."""
         self.store("left/x")
         self.run_(self.client.remove("/photos/left/x"))
         self.run_(self.client.mkdir("/photos/own/sub", parents=True))
@@ -300,8 +300,9 @@ class Objects(S3Case):
         self.assertEqual(names, ["left", "own"])
 
     def test_folders_that_are_meant(self) -> None:
-        """A folder that came with a key stays once somebody has said something of it: with it would
-        go his policy, his grant or his link."""
+        """An implicit folder with a policy, grant or share link is kept after its last key is
+        deleted.
+        """
         for name in ("policy", "share", "grant", "none"):
             self.store(f"{name}/x")
         self.run_(self.operator.set_policy("/photos/policy", quota_files=9))
@@ -314,7 +315,9 @@ class Objects(S3Case):
         self.assertEqual([one.name for one in found], ["grant", "policy", "share"])
 
     def test_folder_that_is_there(self) -> None:
-        """A folder that came with a key stays once it is a key itself; a file becomes none."""
+        """An implicit folder persists once it is stored as a key, but a file cannot become a folder
+        key.
+        """
         self.store("a/b")
         for _ in range(2):
             self.assertEqual(self.ask("PUT", "/photos/a/", (), {"x-amz-meta-a": "1"}).status, 200)
@@ -329,7 +332,7 @@ class Objects(S3Case):
         self.assertEqual(self.ask("PUT", "/photos/file/").code, "ObjectParentIsFile")
 
     def test_unfit_keys(self) -> None:
-        """What a tree cannot hold is refused and never becomes another key."""
+        """A key that cannot be represented as a path is rejected, not normalized."""
         self.store("file")
         for key in ("a//b", "a/../b", "./a", "/a", "n" * 256, "a/" * 600, "nul\0", ".s3-uploads/x"):
             got = self.ask("PUT", f"/photos/{key}", (), {}, b"1")
@@ -349,7 +352,9 @@ class Objects(S3Case):
         self.assertEqual(self.keys(), [key])
 
     def test_many(self) -> None:
-        """Many are deleted at once, each with its own outcome; what names hold is text."""
+        """DeleteObjects reports a result for each key, escapes key names and rejects malformed
+        XML.
+        """
         keys = ["a/1", "a/2", "<b>&", "stays"]
         for key in keys:
             self.store(key)
@@ -367,7 +372,7 @@ class Objects(S3Case):
             self.assertEqual(got.code, "MalformedXML")
 
     def test_buckets(self) -> None:
-        """Buckets are the folders at the top."""
+        """Buckets are the grid's top-level folders."""
         self.assertEqual(self.ask("PUT", "/new").status, 200)
         self.assertEqual(self.ask("PUT", "/new").code, "BucketAlreadyOwnedByYou")
         self.assertEqual(self.ask("GET", "/").texts("Buckets/Bucket/Name"), ["new", "photos"])
@@ -394,8 +399,7 @@ class Objects(S3Case):
         self.assertEqual(self.ask("PUT", "/写真\n").headers["location"], "/%E5%86%99%E7%9C%9F%0A")
 
     def test_emptied_bucket(self) -> None:
-        """Who removed all keys can remove the bucket, whatever folders others made in it; while
-        there is a key, it stays as it is."""
+        """A bucket can be deleted once it has no keys, even if it still contains empty folders."""
         self.patch(keys_of_heads, "MAX_SKIPPED_FOLDERS", 3)
         for number in range(8):
             self.run_(self.client.mkdir(f"/photos/a/{number}/b", parents=True))
@@ -409,7 +413,7 @@ class Objects(S3Case):
         self.assertEqual(self.ask("HEAD", "/photos").status, 404)
 
     def test_not_there(self) -> None:
-        """What is not built says so by its name; who is nobody gets nothing."""
+        """Unsupported features get NotImplemented, and unauthenticated requests are rejected."""
         for method, path, name in [
             ("GET", "/photos/k", "acl"),
             ("PUT", "/photos", "policy"),

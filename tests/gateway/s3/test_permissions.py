@@ -1,4 +1,4 @@
-"""What a key may do by S3 is what was granted to it, and no more."""
+"""Tests that S3 access keys are limited to their grants."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ class Rights(S3Case):
         self.run_(self.operator.grant("tester", level, path))
 
     def upload(self, key: str) -> int:
-        """In two parts; the status of the last answer."""
+        """Upload an object in two parts, and return the last status, or 0 if completion failed."""
         began = self.ask("POST", f"/photos/{key}", [("uploads", "")])
         if began.status != 200:
             return began.status
@@ -29,8 +29,9 @@ class Rights(S3Case):
         return got.status if got.texts("ETag") else 0
 
     def test_one_folder(self) -> None:
-        """Who has a folder of a bucket can do everything there, uploads in parts as well, and
-        neither touch nor see what is beside it."""
+        """A grant on a folder allows every operation in it, including multipart, and none outside
+        it.
+        """
         self.patch(complete_upload, "MIN_PART_BYTES", 1)
         self.store("bob/secret")
         self.store("ada/own")
@@ -48,7 +49,9 @@ class Rights(S3Case):
         self.assertEqual(self.ask("GET", "/photos").texts("Contents/Key"), ["ada/deep/new"])
 
     def test_add_only(self) -> None:
-        """A key for backups makes new objects, in parts too, and harms none."""
+        """An add-only key can create objects, even by multipart, but cannot replace or delete
+        them.
+        """
         self.patch(complete_upload, "MIN_PART_BYTES", 1)
         self.store("old")
         self.grant("add", "/photos")
@@ -75,8 +78,7 @@ class Rights(S3Case):
         self.assertEqual(self.ask("DELETE", "/photos/k", [upload]).status, 204)
 
     def test_bucket_with_uploads(self) -> None:
-        """Who may remove a bucket gives up all uploads to it, wherever they lie; who may not gives
-        up none."""
+        """Deleting a bucket aborts its uploads in any folder; a denied deletion aborts none."""
         self.store("ada/own")
         self.grant("change", "/photos/ada")
         upload = ("uploadId", self.ask("POST", "/photos/ada/x", [("uploads", "")]).text("UploadId"))
@@ -90,7 +92,7 @@ class Rights(S3Case):
         self.assertEqual(self.ask("DELETE", "/photos").status, 204)
 
     def test_forgotten_upload(self) -> None:
-        """An upload that is never completed is given back also where its key has only a folder."""
+        """An abandoned upload expires even if its access key is limited to one folder."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
         self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         self.store("ada/own")
@@ -104,7 +106,7 @@ class Rights(S3Case):
         self.assertRaises(NoSuchPath, self.run_, self.operator.list_page(place))
 
     def test_removed(self) -> None:
-        """A key that was removed opens nothing within seconds."""
+        """A removed access key stops working within seconds."""
         self.store("k")
         self.run_(self.operator.accounts.remove_key("tester"))
         self.grid.advance(6)

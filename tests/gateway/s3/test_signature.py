@@ -1,4 +1,4 @@
-"""Signature version 4: botocore signs, the gateway checks."""
+"""Tests for Signature Version 4 verification, using requests signed by botocore."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from filegrid.http.messages import Headers, Request
 from tests.gateway.s3.signed import ACCESS_KEY, NOW, SECRET_KEY, signed
 
 ARABIC = "\u0662\u0660\u0662\u0663\u0661\u0661\u0661\u0664T221320Z"
-"""Digits to Python, but not to AWS."""
+"""A date in Arabic-Indic digits, which Python accepts as digits but AWS does not."""
 
 TEXTS = st.text(st.characters(exclude_categories=["Cs"]), max_size=12)
 ODD = st.text("ab+ /%&=;~*'()!$,:@?#\"\\ü\u00a0\U0001f600.-_", max_size=12)
@@ -46,20 +46,20 @@ class Signatures(SynchronousTestCase):
     def test_header(
         self, path: str, query: list[tuple[str, str]], headers: dict[str, str], method: str
     ) -> None:
-        """Whatever key, parameters and headers botocore signs, the gateway finds the same."""
+        """The gateway verifies any key, parameters and headers that botocore signs."""
         assume(all(name for name, _ in query))
         check(signed(method, path, query, headers))
 
     @given(PATHS, HEADERS, st.integers(1, 604800))
-    def test_link(self, path: str, headers: dict[str, str], expires: int) -> None:
-        """Presigned links hold up to their last second, and no longer."""
+    def test_presigned_url(self, path: str, headers: dict[str, str], expires: int) -> None:
+        """A presigned URL is valid until its last second, and no longer."""
         request = signed("GET", path, (), headers, expires=expires)
         check(request, NOW + expires)
         self.assertEqual(self.refused(request, NOW + expires + 1).code, "AccessDenied")
 
     @given(st.data(), st.booleans())
     def test_mutations(self, data: st.DataObject, link: bool) -> None:
-        """Whatever is changed of a signed request, it is refused."""
+        """Any modification of a signed request is rejected."""
         query = [("prefix", "a b"), ("max-keys", "7")]
         meta = {"x-amz-meta-a": "1", "range": "bytes=0-5"}
         request = signed("GET", "/bucket/some/key", query, meta, expires=60 if link else None)
@@ -95,7 +95,9 @@ class Signatures(SynchronousTestCase):
         self.refused(changed)
 
     def test_clock(self) -> None:
-        """Who is twenty minutes off is told so, with the gateway's time."""
+        """A clock skew of twenty minutes is rejected with an error that gives the gateway's
+        time.
+        """
         for minutes in (-20, 20):
             error = self.refused(signed("GET", "/"), NOW + 60 * minutes)
             self.assertEqual((error.code, error.status), ("RequestTimeTooSkewed", 403))
@@ -104,7 +106,7 @@ class Signatures(SynchronousTestCase):
         check(signed("GET", "/"), NOW + 14 * 60)
 
     def test_date(self) -> None:
-        """The header Date may be signed in place of that of AWS."""
+        """The Date header can be signed instead of x-amz-date."""
         request = signed("GET", "/", headers={"Date": "any"})
         self.assertNotIn("x-amz-date", request.headers)
         check(request)
@@ -117,13 +119,13 @@ class Signatures(SynchronousTestCase):
             self.assertEqual(error.code, "AccessDenied")
 
     def test_other_secret(self) -> None:
-        """Who has another secret is nobody, and learns nothing of the right signature."""
+        """A wrong secret key is rejected without revealing the correct signature."""
         error = self.refused(signed("GET", "/", secret_key="another"))
         self.assertEqual(error.code, "SignatureDoesNotMatch")
         self.assertNotIn("SignatureProvided", error.details)
 
     def test_unknown(self) -> None:
-        """Old and other signatures are refused by their names; a request may have none."""
+        """Other signature algorithms get NotImplemented, and an unsigned request has no claim."""
         for header in ("AWS4-ECDSA-P256-SHA256 Credential=a", "AWS key:signature"):
             request = Request(
                 method="GET", target=b"/", headers=Headers([("authorization", header)])
@@ -135,7 +137,7 @@ class Signatures(SynchronousTestCase):
         self.assertIsNone(read_claim(request, read_target(request.target), NOW))
 
     def test_malformed(self) -> None:
-        """Nonsense in place of a signature is refused, and never a fault of the gateway."""
+        """A malformed signature causes a client error, never a server error."""
         good = signed("GET", "/")
         header = good.headers.get("authorization") or ""
         for old, new in [
