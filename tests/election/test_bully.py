@@ -55,7 +55,6 @@ TIMING = Timing(lease_seconds=8.0, clock_rate_bound=1.225)
 """Grants last 9.8 seconds, and a member stands for election 0.2 seconds after that. Replies are
 awaited for 1 second, and the lease is renewed every 2.
 """
-"""Grants last 10 seconds, replies take 1, a candidate defers for 8.75, renewals come every 2."""
 
 
 class MemberTestCase(SynchronousTestCase):
