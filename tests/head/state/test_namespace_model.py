@@ -62,7 +62,7 @@ class Model(TreeModel[tuple[Chunk, ...]]):
         self.trash.append((self.due_ms, self.files(path)))
         super().throw_away(path)
 
-    def files(self, path: Names = ()) -> list[tuple[Chunk, ...]]:
+    def files(self, path: PathComponents = ()) -> list[tuple[Chunk, ...]]:
         contents = [self.nodes[one] for one in self.below(path)]
         return [chunks for chunks in contents if chunks is not None]
 
