@@ -67,8 +67,8 @@ class Pair(Generic[S, T]):
     name: str
     source: S | None
     target: T | None
-    source_looks: EntryInfo | None
-    target_looks: EntryInfo | None
+    source_info: EntryInfo | None
+    target_info: EntryInfo | None
 
     @property
     def inner(self) -> str:
@@ -78,7 +78,7 @@ class Pair(Generic[S, T]):
     @property
     def size(self) -> int:
         """The number of bytes to transfer."""
-        return self.source_looks.size if self.source_looks else 0
+        return self.source_info.size if self.source_info else 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -212,7 +212,7 @@ class FileTree(ABC, Generic[T, S]):
 
     async def back_up(self, pair: Pair[S, T]) -> None:
         """Copy the target's file or link to the backup folder, if there is one."""
-        target, looks = pair.target, pair.target_looks
+        target, looks = pair.target, pair.target_info
         if self.backups is not None and target and looks and looks.kind in ("file", "link"):
             await self.backups.save(target, pair.inner)
 

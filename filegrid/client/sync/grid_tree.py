@@ -195,11 +195,11 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         return f"{pair.folder.target.rstrip('/')}/{pair.name}"
 
     async def make_folder(self, pair: _Pair) -> bool:
-        assert pair.source_looks is not None
+        assert pair.source_info is not None
         if pair.target is not None and pair.target.stat.is_folder:
-            await self._update_folder(pair.target.stat, pair.source_looks)
+            await self._update_folder(pair.target.stat, pair.source_info)
             return False
-        attributes = self._attributes(pair.source_looks)
+        attributes = self._attributes(pair.source_info)
         await self._client.mkdir(self.location_of(pair), parents=True, attributes=attributes)
         return True
 
@@ -239,14 +239,14 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         await self._writer.write(files, window, done)
 
     async def _write_link(self, pair: _Pair, sent: Callable[[_Pair], None]) -> None:
-        assert pair.source_looks is not None
+        assert pair.source_info is not None
         path = self.location_of(pair)
-        self._links_leading_out += _leads_out(path, pair.source_looks.target, self.root)
+        self._links_leading_out += _leads_out(path, pair.source_info.target, self.root)
         writer = self._client.file_writer(
             path,
             replication=self._rules.replication,
             overwrite=self._rules.overwrite,
-            attributes=self._attributes(pair.source_looks),
+            attributes=self._attributes(pair.source_info),
         )
         await writer.from_bytes(b"")
         sent(pair)
@@ -257,8 +257,8 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
         return stat.metadata.get(KEY, "") == self._marks.get(stat.path, "")
 
     async def set_attributes(self, pair: _Pair) -> None:
-        assert pair.target is not None and pair.source_looks is not None
-        await self._update(pair.target.stat, pair.source_looks)
+        assert pair.target is not None and pair.source_info is not None
+        await self._update(pair.target.stat, pair.source_info)
 
     async def remove(self, pair: _Pair) -> None:
         assert pair.target is not None

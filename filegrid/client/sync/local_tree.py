@@ -157,7 +157,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
 
     async def make_folder(self, pair: _Pair) -> bool:
         assert pair.source is not None
-        path, source, old = _path(pair), pair.source.looks, pair.target_looks
+        path, source, old = _path(pair), pair.source.looks, pair.target_info
         is_new = old is None or old.kind != "folder"
         is_locked = old is not None and (old.mode or 0) & OWNER_BITS != OWNER_BITS
         if is_new or is_locked:
@@ -240,7 +240,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         arrived(pair)
 
     async def set_attributes(self, pair: _Pair) -> None:
-        looks = pair.source_looks
+        looks = pair.source_info
         assert looks is not None
         await self._apply([AttributeUpdate(_path(pair), looks.mode, looks.modified_ns)])
 

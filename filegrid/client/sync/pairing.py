@@ -49,18 +49,18 @@ def pair_of(folder: FolderPair, source: S | None, target: T | None) -> Pair[S, T
     """Pair two entries, of which at least one is given."""
     entry = source or target
     assert entry is not None
-    source_looks = None if source is None else source.looks
-    target_looks = None if target is None else target.looks
-    return Pair(folder, entry.name, source, target, source_looks, target_looks)
+    source_info = None if source is None else source.looks
+    target_info = None if target is None else target.looks
+    return Pair(folder, entry.name, source, target, source_info, target_info)
 
 
 def as_stored(pair: Pair[S, T], file_system: FileSystem) -> Pair[S, T]:
     """Round the source's time as the target's file system would."""
-    looks = pair.source_looks
+    looks = pair.source_info
     if looks is None:
         return pair
     stored = looks._replace(modified_ns=file_system.kept(looks.modified_ns))
-    return replace(pair, source_looks=stored)
+    return replace(pair, source_info=stored)
 
 
 def fold_case(

@@ -187,7 +187,7 @@ class Transfer(Generic[S, T]):
         folders: list[Pair[S, T]] = []
         files: list[Pair[S, T]] = []
         for pair in pairs:
-            source, looks = pair.source, pair.source_looks
+            source, looks = pair.source, pair.source_info
             if source is None or looks is None:
                 if self._rules.delete and not self._holds_backups(pair):
                     self._extras.append(pair)
@@ -199,7 +199,7 @@ class Transfer(Generic[S, T]):
             elif looks.kind == "other":
                 what = "skipped a socket, pipe or device"
                 self._report.leave_out(GridError(what, source.location))
-            elif self._rules.update and is_newer(pair.target_looks, pair.source_looks):
+            elif self._rules.update and is_newer(pair.target_info, pair.source_info):
                 self._skip(pair)
             else:
                 self._report.expected(looks.size)
@@ -226,19 +226,19 @@ class Transfer(Generic[S, T]):
 
         async def enter(pair: Pair[S, T]) -> None:
             assert pair.source is not None
-            is_new = pair.target_looks is None or pair.target_looks.kind != "folder"
+            is_new = pair.target_info is None or pair.target_info.kind != "folder"
             location = pair.source.location
             if is_new and pair.target is not None and self._rules.exact:
                 if not self._rules.dry_run:
                     await self._target.back_up(pair)
                     await self._target.remove(pair)
-                pair = replace(pair, target_looks=None)
+                pair = replace(pair, target_info=None)
             if not self._rules.dry_run:
                 is_new = await self._target.make_folder(pair)
             entered[pair.name] = FolderPair(
                 location, self._target.location_of(pair), f"{pair.inner}/", is_new
             )
-            source, target = pair.source_looks, pair.target_looks
+            source, target = pair.source_info, pair.target_info
             if (
                 self._rules.updates_attributes
                 and source
@@ -257,8 +257,8 @@ class Transfer(Generic[S, T]):
         """Send, keep or reject each file and link, based on its metadata or contents."""
         send, compare = [], []
         for pair in pairs:
-            assert pair.source_looks is not None
-            step = decide(pair.source_looks, pair.target_looks, self._rules)
+            assert pair.source_info is not None
+            step = decide(pair.source_info, pair.target_info, self._rules)
             if step is SyncAction.KEEP:
                 await self._keep(pair)
             elif step is SyncAction.SEND:
@@ -315,7 +315,7 @@ class Transfer(Generic[S, T]):
 
     def _attributes_match(self, pair: Pair[S, T]) -> bool:
         """Return whether the target already has the required permissions and time."""
-        source, target = pair.source_looks, pair.target_looks
+        source, target = pair.source_info, pair.target_info
         if not self._rules.updates_attributes or source is None or target is None:
             return True
         return source.mode in (None, target.mode) and (
@@ -345,7 +345,7 @@ class Transfer(Generic[S, T]):
     def _sent(self, pair: Pair[S, T]) -> None:
         self.done.sent += 1
         self._report.did("send", pair.inner)
-        if self._rules.exact and is_newer(pair.target_looks, pair.source_looks):
+        if self._rules.exact and is_newer(pair.target_info, pair.source_info):
             self.done.replaced_newer += 1
             verb = "would replace" if self._rules.dry_run else "replaced"
             location = self._target.location_of(pair)
@@ -428,7 +428,7 @@ class Transfer(Generic[S, T]):
             for pair in await self._within_max_delete([*self._extras, *self._blocked]):
                 await window.add(self._safely(partial(remove, pair)))
         unblocked = [
-            replace(pair, target_looks=None) for pair in self._blocked if pair.inner in removed
+            replace(pair, target_info=None) for pair in self._blocked if pair.inner in removed
         ]
         async with self._new_window():
             await self._send(unblocked)

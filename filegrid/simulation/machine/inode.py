@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, TypeAlias
 
-from filegrid.simulation.machine.temp_folder import room
+from filegrid.simulation.machine.temp_folder import process_folder
 from filegrid.storage.disk import copy_without
 
 SECTOR_BYTES = 512
@@ -247,7 +247,7 @@ class Database:
 
     def __init__(self, rng: random.Random) -> None:
         self._random = rng
-        self._path = path = f"{room()}/{next(_numbers)}"
+        self._path = path = f"{process_folder()}/{next(_numbers)}"
         self._keeper = self._connect()
         self._keeper.execute("PRAGMA journal_mode = WAL")
         self._file = os.open(path, os.O_RDONLY)  # a test may drop its privileges later
@@ -260,7 +260,7 @@ class Database:
     def of_image(cls, content: bytes, rng: random.Random) -> Database:
         """Create a database from the bytes of a database file."""
         made = cls(rng)
-        with TemporaryDirectory(dir=room()) as folder:
+        with TemporaryDirectory(dir=process_folder()) as folder:
             path = Path(folder) / "image"
             path.write_bytes(content)
             with closing(sqlite3.connect(path)) as source:
@@ -328,7 +328,7 @@ class Database:
 
 def image_of(database: sqlite3.Connection, without: Sequence[str] = ()) -> bytes:
     """Return a database as the bytes of a file, by way of a real temporary file."""
-    with TemporaryDirectory(dir=room()) as folder:
+    with TemporaryDirectory(dir=process_folder()) as folder:
         path = Path(folder) / "image"
         with closing(sqlite3.connect(path, isolation_level=None)) as target:
             copy_without(database, target, without)

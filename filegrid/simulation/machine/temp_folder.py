@@ -20,7 +20,7 @@ ENOUGH_BYTES = 1 << 30
 
 
 @cache
-def room() -> str:
+def process_folder() -> str:
     """Return this process's folder, which is removed at exit. Remove those of killed processes."""
     where = _where()
     for left in Path(where).glob(f"{_PREFIX}*"):
@@ -35,7 +35,7 @@ def room() -> str:
 
 
 # A forked child that shared this folder would open the databases left by an earlier child.
-os.register_at_fork(after_in_child=room.cache_clear)
+os.register_at_fork(after_in_child=process_folder.cache_clear)
 
 
 def _where() -> str:
