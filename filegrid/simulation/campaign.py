@@ -72,7 +72,7 @@ class Campaign:
 
     :ivar world: the grid, clock and trace.
     :ivar operators: the simulated operators, who add, drain and remove nodes.
-    :ivar misfortune: the fault injector.
+    :ivar injector: the fault injector.
     :ivar actors: the clients that run the workload.
     """
 

@@ -98,7 +98,7 @@ class DiskFaultInjector:
         if machine in self._grid.heads and strike.amount % 0.02 < 0.01:
             machine.disk.fail_next("select", errno.EIO)  # a database read, which likely comes first
 
-        def mend() -> None:
+        def recover() -> None:
             machine.disk.heal()
             self._control.restart(machine)
             if strike.amount % 0.2 < 0.1:
@@ -110,7 +110,7 @@ class DiskFaultInjector:
                 machine.crash()
                 self._control.restart_later(strike, machine)
 
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         return self._world.note(f"break the disk of {machine.name}")
 
     def _hang_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
@@ -119,11 +119,11 @@ class DiskFaultInjector:
         machine.hang_disk()
         node = machine.node
 
-        def mend() -> None:
+        def recover() -> None:
             if machine.node is node:
                 machine.mend_disk()
 
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         return self._world.note(f"hang the disk of {machine.name}")
 
     def _slow_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
@@ -131,10 +131,10 @@ class DiskFaultInjector:
             return False
         machine.work_seconds = (0.02, 0.1, 0.4)[int(strike.amount * 3)]
 
-        def mend() -> None:
+        def recover() -> None:
             machine.work_seconds = 0.0
 
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         return self._world.note(f"slow down the disk of {machine.name}")
 
     def _starve(self, strike: ScheduledFault, machine: Machine | None) -> bool:
@@ -143,10 +143,10 @@ class DiskFaultInjector:
             return False
         machine.disk.starved = True
 
-        def mend() -> None:
+        def recover() -> None:
             machine.disk.starved = False
 
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         return self._world.note(f"{machine.name} can open no file")
 
     def _fill_disk(self, strike: ScheduledFault) -> bool:
@@ -171,23 +171,23 @@ class DiskFaultInjector:
         _, free_bytes = machine.disk.space("/")
         machine.disk.capacity_bytes -= free_bytes - int(strike.amount * LITTLE_BYTES)
 
-        def mend() -> None:
+        def recover() -> None:
             self._world.reset_capacity(machine)
             self._control.restart(machine)
 
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         return self._world.note(f"leave {machine.disk.space('/')[1]} bytes to {machine.name}")
 
     def _fill(
         self, strike: ScheduledFault, machines: Sequence[Machine], capacity_bytes: int
     ) -> bool:
-        def mend() -> None:
+        def recover() -> None:
             for machine in machines:
                 self._world.reset_capacity(machine)
 
         for machine in machines:
             machine.disk.capacity_bytes = capacity_bytes
-        self._control.later(strike, mend)
+        self._control.later(strike, recover)
         names = ", ".join(machine.name for machine in machines)
         return self._world.note(f"fill the disk of {names}")
 

@@ -303,12 +303,12 @@ class FaultInjector:
         for here, there in ways:
             self._grid.network.cut(here, there, both_ways=both)
 
-        def mend() -> None:
+        def recover() -> None:
             self._world.note(f"mend strike {strike.number}")
             for here, there in ways:
                 self._grid.network.mend(here, there, both_ways=both)
 
-        self.control.later(strike, mend)
+        self.control.later(strike, recover)
 
     # Clock faults.
 
