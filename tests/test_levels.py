@@ -44,7 +44,7 @@ class Fields(SynchronousTestCase):
         self.assertEqual(set(RELEASES), set(Level))
 
 
-class Later(SynchronousTestCase):
+class FeatureGates(SynchronousTestCase):
     """Feature gates, with a deeply nested field patched to require the latest level."""
 
     def setUp(self) -> None:

@@ -22,7 +22,7 @@ MAX_STORMS = 400
 """Enough runs to detect each planted bug several times."""
 
 
-class StormTests(SynchronousTestCase):
+class FaultInjectionTests(SynchronousTestCase):
     """Runs with lost, delayed and duplicated messages, partitions, pauses, crashes, wiped disks,
     verdicts and clock drift.
     """
@@ -104,7 +104,7 @@ class MutantTests(SynchronousTestCase):
         self.assert_breaks(mutants.ServesWithoutLease, "two serve at once")
 
 
-class CalmTests(SynchronousTestCase):
+class SingleFaultTests(SynchronousTestCase):
     """Single faults in an otherwise healthy cluster."""
 
     def cluster(self, size: int = 3) -> tuple[Cluster, Node]:

@@ -42,7 +42,7 @@ class QuorumTests(SynchronousTestCase):
             self.assertGreater(smaller.majority + larger.majority, n + 1)
 
 
-class HoldTests(SynchronousTestCase):
+class LeaderLeaseTests(SynchronousTestCase):
     """The leader's view of its lease."""
 
     def test_counts_from_sending(self) -> None:

@@ -14,7 +14,7 @@ from filegrid.election.preference import (
 )
 
 
-class Calm(SynchronousTestCase):
+class StablePeriod(SynchronousTestCase):
     def asked(self, *, lost: int, steady: range | None = None, seconds: int = 400) -> list[int]:
         """Return the seconds at which the member requests leadership, if it is stable during
         `steady`.

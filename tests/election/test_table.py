@@ -14,7 +14,7 @@ from filegrid.election.diagram import BEGIN, END, section
 from filegrid.election.events import Input
 from filegrid.election.table import TABLE, State
 
-HOUSE = Path(filegrid.__file__).parent
+PACKAGE = Path(filegrid.__file__).parent
 
 
 class TableTests(SynchronousTestCase):
@@ -39,7 +39,7 @@ class TableTests(SynchronousTestCase):
         """The diagram in the manual is current. Regenerate it with `python -m
         filegrid.election.diagram`.
         """
-        text = (HOUSE.parent / "docs" / "election.md").read_text()
+        text = (PACKAGE.parent / "docs" / "election.md").read_text()
         drawn = text[text.index(BEGIN) : text.index(END) + len(END)]
         self.assertEqual(drawn, section())
 
@@ -48,7 +48,7 @@ class TableTests(SynchronousTestCase):
         randomness.
         """
         allowed = {"__future__", "collections", "dataclasses", "enum", "filegrid", "math", "typing"}
-        for path in (HOUSE / "election").glob("*.py"):
+        for path in (PACKAGE / "election").glob("*.py"):
             for node in ast.walk(ast.parse(path.read_text())):
                 names = [a.name for a in node.names] if isinstance(node, ast.Import) else []
                 if isinstance(node, ast.ImportFrom):

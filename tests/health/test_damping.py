@@ -12,7 +12,7 @@ NAMES = ("health-1", "health-2", "health-3")
 A, B = Member("head-1", b"i"), Member("head-2", b"i")
 
 
-class DeliberationCase(SynchronousTestCase):
+class DampingCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 50.0
         self.opinions = Opinions(NAMES)
@@ -34,7 +34,7 @@ class DeliberationCase(SynchronousTestCase):
         return [verdict for verdict in found if verdict is not None]
 
 
-class Deliberations(DeliberationCase):
+class Damping(DampingCase):
     def test_minority(self) -> None:
         """One of three health nodes never causes a verdict, however long it persists."""
         self.assertEqual(self.turns(100, A, 5, "health-2"), [])

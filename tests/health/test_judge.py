@@ -157,7 +157,7 @@ class Silence(JudgeCase):
         self.assertUnfit(self.heads.turns(5, silent=(A,)), "no answer")
 
 
-class Usefulness(JudgeCase):
+class Progress(JudgeCase):
     def test_disk(self) -> None:
         """A leader whose disk hangs is unfit, even though it replies to probes."""
         self.heads.change(A, disk_waits_seconds=STUCK - 0.1)
@@ -216,7 +216,7 @@ class Usefulness(JudgeCase):
         self.assertFit(self.heads.turns(30))
 
 
-class Anything(SynchronousTestCase):
+class IrregularTicks(SynchronousTestCase):
     @given(st.lists(st.tuples(st.booleans(), st.floats(0, 5)), max_size=60))
     @settings(max_examples=50, deadline=None, database=None)
     def test_heard_lately(self, steps: list[tuple[bool, float]]) -> None:

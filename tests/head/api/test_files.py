@@ -22,7 +22,7 @@ from filegrid.protocol.wire.values_pb2 import Node
 from tests.head.entries import Driver
 
 
-class Moments(SynchronousTestCase):
+class ConcurrentPurge(SynchronousTestCase):
     """A file is purged between the lookup of its name and the lookup of its chunks."""
 
     def setUp(self) -> None:

@@ -9,7 +9,7 @@ from filegrid.head.servers.redundancy import UnreferencedChunk
 from filegrid.model import ChunkId
 
 
-class KnownUntil(SynchronousTestCase):
+class UnreferencedSince(SynchronousTestCase):
     def test_any_number(self) -> None:
         """Every chunk that is old enough is returned, however many old and new chunks there are."""
         for count in (0, 1, FIRST_COPIED - 1, FIRST_COPIED, 5 * FIRST_COPIED):

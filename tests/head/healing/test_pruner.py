@@ -50,7 +50,7 @@ class _Roster:
         return self._server
 
 
-class Turns(SynchronousTestCase):
+class Ticks(SynchronousTestCase):
     """A server returns after all its chunks were re-replicated, so each has a surplus replica."""
 
     def setUp(self) -> None:

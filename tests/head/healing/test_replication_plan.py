@@ -205,7 +205,7 @@ class Limits(SynchronousTestCase):
         self.assertEqual({copy.target for copy in found}, {"c2", "c5"})
 
 
-class Laws(SynchronousTestCase):
+class Invariants(SynchronousTestCase):
     @settings(max_examples=40, deadline=None, database=None)
     @given(
         st.lists(

@@ -20,7 +20,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.entries import Driver, publication
 
 
-class Recalls(SynchronousTestCase):
+class Replay(SynchronousTestCase):
     def setUp(self) -> None:
         self.patch(replay, "STEP", 3)
         self.disk = SimulatedDisk(random.Random(1))

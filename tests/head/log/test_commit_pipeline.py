@@ -34,7 +34,7 @@ from filegrid.simulation.machine.disk import SimulatedDisk
 from tests.head.manual_threads import SteppedThreads, runtime_of
 
 
-class LedgerTestCase(unittest.SynchronousTestCase):
+class PipelineTestCase(unittest.SynchronousTestCase):
     """A single head, which is its own quorum: an entry is committed as soon as it is durable."""
 
     def setUp(self) -> None:
@@ -101,7 +101,7 @@ class LedgerTestCase(unittest.SynchronousTestCase):
         return self.successResultOf(self.begin(command))
 
 
-class Groups(LedgerTestCase):
+class Groups(PipelineTestCase):
     def test_barrier_first(self) -> None:
         """A term begins with a barrier of its own epoch (R4)."""
         entry = self.journal.read(1, 1)[0].entry
@@ -212,7 +212,7 @@ class Groups(LedgerTestCase):
         self.assertEqual(fault.fault.code, wire.ERROR_CODE_ALREADY_EXISTS)
 
 
-class Little(LedgerTestCase):
+class CheapEntries(PipelineTestCase):
     def test_applied_on_reactor_thread(self) -> None:
         """Cheap entries are applied on the reactor thread as soon as they are committed."""
         self.patch(state_executor, "is_cheap", is_cheap)
@@ -372,7 +372,7 @@ class Little(LedgerTestCase):
         self.successResultOf(again)
 
 
-class Times(LedgerTestCase):
+class LogTime(PipelineTestCase):
     def test_log_time(self) -> None:
         """Log time advances with elapsed time, and the next term continues from its last value
         (R9).
@@ -400,7 +400,7 @@ class Times(LedgerTestCase):
         self.assertLess(self.ledger.log_time_ms, 20_000)
 
 
-class Restarts(LedgerTestCase):
+class Restarts(PipelineTestCase):
     def test_roll_forward(self) -> None:
         """Entries that are in the log but not in the database are applied at startup (R8)."""
         self.threads.stepped = True
@@ -453,7 +453,7 @@ class Restarts(LedgerTestCase):
             self.assertEqual(self.journal.first_index > 1, is_cut)
 
 
-class Ends(LedgerTestCase):
+class EndOfTerm(PipelineTestCase):
     def end(self) -> None:
         self.ledger.end(NotLeader("this head leads no more"))
 
@@ -542,7 +542,7 @@ class Ends(LedgerTestCase):
         self.end()
 
 
-class Failures(LedgerTestCase):
+class Failures(PipelineTestCase):
     def test_unexpected_error(self) -> None:
         """Any error in writing the log stops the leader, which would otherwise keep renewing its
         lease while unable to make changes.

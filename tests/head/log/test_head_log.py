@@ -290,7 +290,7 @@ class Following(HeadLogTestCase):
         self.assertEqual(self.epochs(), [1, 1, 1, 2, 2])
 
 
-class Replacing(HeadLogTestCase):
+class CacheAndSnapshots(HeadLogTestCase):
     def test_large_entries(self) -> None:
         """The entry cache is bounded in bytes, and evicted entries can still be read from the
         log.
@@ -356,7 +356,7 @@ class Replacing(HeadLogTestCase):
         self.assertEqual((self.fatal, self.namespace.registers().applied_index), ([], 22))
 
 
-class Disobeying(HeadLogTestCase):
+class LeaderChanges(HeadLogTestCase):
     def test_not_from_leader(self) -> None:
         """Entries from a head that is not the leader are ignored."""
         self.assertFalse(self.follow(message(0, 0, entries(1, 3)), lambda: False).obeyed)

@@ -234,7 +234,7 @@ class Appending(JournalTestCase):
         log.append(entries(log.last_index + 1, log.last_index + 1))
 
 
-class Zeros(JournalTestCase):
+class Preallocation(JournalTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.sizes = LogSizes(ahead_bytes=1000)
@@ -397,7 +397,7 @@ class Damage(JournalTestCase):
         self.assertIn(f"version {LOG.newest + 1}", str(error))
 
 
-class Cutting(JournalTestCase):
+class Truncation(JournalTestCase):
     def test_compact(self) -> None:
         """Compaction removes whole segments, never one that is still needed nor the last."""
         self.small_segments()

@@ -11,7 +11,7 @@ from filegrid.storage.disk import read_file
 from tests.head.log.test_head_log import HeadLogTestCase, entries, message
 
 
-class Turns(HeadLogTestCase):
+class Preallocation(HeadLogTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.sizes = LogSizes(ahead_bytes=3 * MAX_ZEROS_BYTES)

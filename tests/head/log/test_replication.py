@@ -135,7 +135,7 @@ def name_voters(entry: journal.Entry, *voters: Member) -> None:
         entry.command.configure.voters.add(name=voter.name, incarnation=voter.incarnation)
 
 
-class ShippingCase(unittest.SynchronousTestCase):
+class ReplicationCase(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
 
@@ -205,7 +205,7 @@ class ShippingCase(unittest.SynchronousTestCase):
         self.successResultOf(ended)
 
 
-class Ships(ShippingCase):
+class Replicating(ReplicationCase):
     def test_commits(self) -> None:
         """An entry of the leader's own epoch that a majority holds is committed, along with all
         earlier entries (R4).
@@ -468,7 +468,7 @@ class Ships(ShippingCase):
         self.finish()
 
 
-class AnyLogs(ShippingCase):
+class RandomLogs(ReplicationCase):
     @settings(max_examples=40, deadline=None, database=None)
     @given(
         shared=st.integers(1, 6),

@@ -47,7 +47,7 @@ class RollbackCase(SynchronousTestCase):
         self.rollback.hear_message(link, to_wire(message))
 
 
-class Meets(RollbackCase):
+class PeerRollback(RollbackCase):
     def test_restarts(self) -> None:
         """A head that still has everything it reported is accepted after any number of restarts."""
         self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15, epoch=3))
@@ -94,7 +94,7 @@ class Meets(RollbackCase):
         self.meet(1, 0, 0, incarnation=b"j")
 
 
-class IsTold(RollbackCase):
+class OwnRollback(RollbackCase):
     def test_own_disk_rejected(self) -> None:
         """The callback runs only if a peer rejects this head's own disk, not for other link
         losses.

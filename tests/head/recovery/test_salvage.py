@@ -126,7 +126,7 @@ class Versions(SynchronousTestCase):
         (alone,) = versions(third)
         self.assertFalse(alone.whole)
 
-    def test_appended_and_nothing_left_between(self) -> None:
+    def test_intermediate_versions_collected(self) -> None:
         """An appended version is complete even though the short last chunks of earlier versions
         were rewritten and garbage collected.
         """
@@ -139,7 +139,7 @@ class Versions(SynchronousTestCase):
         numbers = (101, 102, 203, 404)
         self.assertEqual([one.id for one in last.runs[0]], [unique_id(SESSION, n) for n in numbers])
 
-    def test_nothing_of_a_base_beyond_what_was_kept(self) -> None:
+    def test_dropped_base_chunk_is_excluded(self) -> None:
         """A chunk of the base version that the append did not keep is never included."""
         base = [header(1, index, count=3) for index in range(3)]
         two = versions(*base, header(2, 2, base=1, inherited=1, length=5))[1]
@@ -173,7 +173,7 @@ class Versions(SynchronousTestCase):
         )
 
 
-class Parts(SynchronousTestCase):
+class Extents(SynchronousTestCase):
     """Appends that added extents instead of rewriting the file's last chunk."""
 
     def setUp(self) -> None:
@@ -329,7 +329,7 @@ class Rebuilding(SynchronousTestCase):
     def test_extents(self) -> None:
         """A file whose last chunk consists of extents is restored with those extents."""
         initialize_empty_state(self.database, "g")
-        parts = Parts()
+        parts = Extents()
         parts.setUp()
         rebuilt = self.rebuild(header(1, 0), parts.old, parts.one, parts.two)
         node = self.namespace.stat("/f")
@@ -345,7 +345,7 @@ class Rebuilding(SynchronousTestCase):
         chunk.
         """
         initialize_empty_state(self.database, "g")
-        parts = Parts()
+        parts = Extents()
         parts.setUp()
         self.rebuild(header(1, 0), parts.old, parts.one)
         whole = header(2, 1, number=999, count=2, inherited=1, after=101)

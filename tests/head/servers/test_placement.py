@@ -49,7 +49,7 @@ def choose(
     )
 
 
-class Laws(SynchronousTestCase):
+class Invariants(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(servers(), st.integers(1, 5), st.integers(), st.integers(0, 3), st.integers(0, 3))
     def test_invariants(
@@ -108,7 +108,7 @@ class Laws(SynchronousTestCase):
             self.assertEqual(len({one.rack for one in choose(candidates, 3, seed)}), 3)
 
 
-class Along(SynchronousTestCase):
+class PipelineOrder(SynchronousTestCase):
     def test_shortest_way(self) -> None:
         """A pipeline starts near the writer and crosses to another site only once."""
         racks = {"a": "x/1", "b": "y/1", "c": "x/2", "d": "y/2", "e": "x/1"}

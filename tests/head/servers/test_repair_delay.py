@@ -11,7 +11,7 @@ from filegrid.head.servers.repair_delay import WINDOW_SECONDS, RepairDelay
 RACKS = {f"c{number}": f"r{number % 3}" for number in range(9)}
 
 
-class Restraints(SynchronousTestCase):
+class RepairDelays(SynchronousTestCase):
     def setUp(self) -> None:
         self.repair_delay = RepairDelay(15.0)
 

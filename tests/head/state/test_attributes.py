@@ -39,7 +39,7 @@ class AttributesCase(NamespaceTestCase):
         self.grid.put(path, attributes=Attributes(link=target.encode()))
 
 
-class Keeping(AttributesCase):
+class Persistence(AttributesCase):
     def test_kept(self) -> None:
         """Files and folders keep their attributes through rename, trash and restore; implicitly
         created parents have none.
@@ -160,7 +160,7 @@ class Keeping(AttributesCase):
         self.assertEqual(([node.path for node in page.nodes], page.more), (["/a", "/b"], True))
 
 
-class Early(NamespaceTestCase):
+class BeforeFeatureLevel(NamespaceTestCase):
     def test_left_out(self) -> None:
         """Attributes are dropped until every head supports them, since an old leader passes them
         through.

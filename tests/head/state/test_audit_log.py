@@ -16,7 +16,7 @@ from tests.head.entries import Driver, NamespaceTestCase
 OPERATOR = journal.Asker(name="root", host="10.0.0.9", is_operator=True)
 
 
-class Histories(NamespaceTestCase):
+class AuditRecords(NamespaceTestCase):
     def setUp(self) -> None:
         super().setUp()
         self.grid.make("/before")

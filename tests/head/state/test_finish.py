@@ -60,7 +60,7 @@ class Interrupted(SynchronousTestCase):
             self.assertRaises(IntegrityError, self.start, marker)
 
 
-class LeftBehind(SynchronousTestCase):
+class TemporaryFiles(SynchronousTestCase):
     def test_removed(self) -> None:
         """Temporary files left by snapshot transfers are removed at startup."""
         disk, rng = SimulatedDisk(random.Random(1)), random.Random(1)
@@ -113,7 +113,7 @@ class Quota(SynchronousTestCase):
         self.assertRegex(str(error), "^/data: the disk is full; free or add disk space")
 
 
-class WrittenBack(SynchronousTestCase):
+class Checkpoints(SynchronousTestCase):
     """SQLite's write-ahead log is checkpointed as the state changes."""
 
     def setUp(self) -> None:

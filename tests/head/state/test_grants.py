@@ -168,7 +168,7 @@ class Granting(RightsCase):
         change.sources.add(path=source)
         return self.asks(who, copy_file=change)
 
-    def test_says_who_can_help(self) -> None:
+    def test_error_names_who_can_grant(self) -> None:
         """The error names the path, the required permission and who can grant it. It names users
         only to a client that may read the path.
         """
@@ -384,7 +384,7 @@ class Trash(RightsCase):
         self.done(self.asks("ann", restore_trash=restore))
         self.assertEqual(self.trash("ann"), [])
 
-    def test_below_what_was_removed_later(self) -> None:
+    def test_parent_trashed_later(self) -> None:
         """A trashed file is still listed under its original path after its folder is also
         trashed.
         """
@@ -394,7 +394,7 @@ class Trash(RightsCase):
         self.assertEqual([one.path for one in self.trash("ann")], ["/a/b", "/a/b/f"])
         self.assertEqual(self.trash("bob"), [])
 
-    def test_of_before_the_first_grant(self) -> None:
+    def test_trashed_before_first_grant(self) -> None:
         """Only operators see files trashed before the first grant, since their folder was not
         recorded.
         """

@@ -13,7 +13,7 @@ from filegrid.protocol.wire import values_pb2 as wire
 from tests.head.entries import NamespaceTestCase
 
 A, B, C, D = (Member(name, b"1") for name in "abcd")
-ANEW = Member("c", b"2")
+WIPED_C = Member("c", b"2")
 NAMES = st.sampled_from("abcdef")
 MEMBERS = st.builds(Member, NAMES, st.sampled_from([b"1", b"2"]))
 
@@ -28,7 +28,7 @@ class Steps(SynchronousTestCase):
         *present: Member,
         voters: tuple[Member, ...] = (A, B, C),
         removed: str = "",
-        ready: tuple[Member, ...] = (A, B, C, D, ANEW),
+        ready: tuple[Member, ...] = (A, B, C, D, WIPED_C),
     ) -> frozenset[Member] | None:
         """Return the voters that leader A proposes next, or None."""
         return next_voters(
@@ -73,8 +73,8 @@ class Steps(SynchronousTestCase):
 
     def test_wiped(self) -> None:
         """A head that has lost its disk loses its old vote before it gets a new one (R2)."""
-        self.assertEqual(self.step(B, ANEW), {A, B})
-        self.assertEqual(self.step(B, ANEW, voters=(A, B)), {A, B, ANEW})
+        self.assertEqual(self.step(B, WIPED_C), {A, B})
+        self.assertEqual(self.step(B, WIPED_C, voters=(A, B)), {A, B, WIPED_C})
 
     def test_leader(self) -> None:
         """A removed leader does not drop its own vote, but hands over to the most up-to-date

@@ -291,7 +291,7 @@ class Renaming(NamespaceTestCase):
         self.assertEqual(self.grid.names("/b/y"), ["/b/y/x"])
 
 
-class TheRest(NamespaceTestCase):
+class Miscellaneous(NamespaceTestCase):
     def test_one_creation(self) -> None:
         """A grid is created only once (R1), and no session can be opened before that."""
         again = self.grid.does(create_grid=journal.CreateGrid(grid_id="h", lineage=2))

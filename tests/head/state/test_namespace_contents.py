@@ -186,7 +186,7 @@ class Changing(NamespaceTestCase):
         self.assertEqual(self.grid.namespace.manifest(self.base.content_id, 0, 9)[0], self.old)
 
 
-class Parts(NamespaceTestCase):
+class Extents(NamespaceTestCase):
     """Appends that add an extent and leave the start of the last chunk in place."""
 
     def setUp(self) -> None:

@@ -14,7 +14,7 @@ from filegrid.protocol.wire.access_pb2 import Revoke
 from tests.head.entries import CHUNK_BYTES, Driver
 
 
-class Once(unittest.SynchronousTestCase):
+class ExactlyOnce(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.grid = Driver()
         self.addCleanup(self.grid.database.close)
