@@ -1,4 +1,4 @@
-"""The alert rules fire when they should, and speak of metrics and pages that are there."""
+"""Tests that the alert rules fire correctly and refer to existing metrics and manual pages."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ RULES = ROOT / "deploy/prometheus/alerts.yml"
 
 
 def anchors(page: Path) -> set[str]:
-    """What links can name in it: its headings, as GitHub writes them."""
+    """Return the anchors that GitHub generates for the page's headings."""
     titles = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
     return {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles}
 
 
 class AlertTests(SynchronousTestCase):
     def test_metrics(self) -> None:
-        """Each metric that a rule asks for is one that a gateway tells."""
+        """Every metric used in a rule is exported by the gateway."""
         status = wire.Status(leader="head-1", backups=wire.BackupStatus(interval_seconds=1))
         told = {family.name for family in grid_metrics(status_document(status))}
         asked = set(re.findall(r"filegrid_\w+", RULES.read_text()))
@@ -33,7 +33,7 @@ class AlertTests(SynchronousTestCase):
         self.assertEqual(asked - told, set())
 
     def test_manual(self) -> None:
-        """Each alert names a part of the manual, which exists."""
+        """Every alert links to an existing section of the manual."""
         text = RULES.read_text()
         links = re.findall(r"manual: (\S+)#(\S+)", text)
         self.assertEqual(len(links), text.count("- alert: "))
@@ -41,7 +41,7 @@ class AlertTests(SynchronousTestCase):
             self.assertIn(anchor, anchors(ROOT / page), page)
 
     def test_firing(self) -> None:
-        """Each of them is seen to fire, and none where all is well."""
+        """Every alert is covered by the promtool tests, and those tests pass."""
         tests = RULES.with_name("alerts_test.yml")
         for name in re.findall(r"- alert: (\w+)", RULES.read_text()):
             self.assertIn(f'"{name}"', tests.read_text())

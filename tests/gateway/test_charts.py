@@ -1,4 +1,4 @@
-"""What the curves of the page are made of."""
+"""Tests for the data behind the web page's charts."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from filegrid.http.messages import Answer, Request
 
 
 class Curves(SynchronousTestCase):
-    def test_slowest(self) -> None:
-        """Nearly all requests since the last look were quicker, by what the gateway counts."""
+    def test_latency_quantile(self) -> None:
+        """The latency quantile covers only the requests since the previous sample."""
         now = 0.0
         latencies = Latencies(lambda: now)
 
@@ -37,11 +37,11 @@ class Curves(SynchronousTestCase):
         value = latency_quantile(before, buckets(latencies.families()))
         assert value is not None
         self.assertTrue(0.1 < value <= 0.25, value)
-        ask(100, 900)  # longer than any bound
+        ask(100, 900)  # above the largest bucket
         self.assertEqual(latency_quantile(before, buckets(latencies.families())), 30)
 
     def test_point(self) -> None:
-        """Servers on one machine measure the same, and count once; nothing is made up."""
+        """Servers on one machine are counted once, and unknown values are None."""
 
         def server(name: str, address: str, rate: float, state: str = "live") -> dict[str, Any]:
             rates = {"network_bytes_per_second": rate, "disk_bytes_per_second": 2 * rate}

@@ -1,4 +1,4 @@
-"""Conditions and ranges mean what RFC 9110 says."""
+"""Tests that conditional and range requests follow RFC 9110."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Conditions(SynchronousTestCase):
         )
 
     def test_match(self) -> None:
-        """A change is made only of the version that its sender has seen."""
+        """If-Match allows a write only to the version that the client names."""
         for value in ('"a"', "*", '"b", "a"', "a"):
             self.check(None, ("if-match", value), reads=False)
         for value in ('"b"', 'W/"a"', ""):
@@ -28,7 +28,7 @@ class Conditions(SynchronousTestCase):
         )
 
     def test_none_match(self) -> None:
-        """What a reader has is not sent again; what is there is not replaced."""
+        """A matching If-None-Match gives 304 for a read and 412 for a write."""
         for value in ('"a"', 'W/"a"', "*", '"b","a"'):
             self.check(304, ("if-none-match", value))
             self.check(412, ("if-none-match", value), reads=False)
@@ -38,7 +38,7 @@ class Conditions(SynchronousTestCase):
         )
 
     def test_dates(self) -> None:
-        """Dates count to the second, and only where there is no tag."""
+        """Dates are compared to the second, and are ignored if an ETag condition is present."""
         for date, expected in ((SAME, 304), (LATER, 304), (EARLIER, None), ("soon", None)):
             self.check(expected, ("if-modified-since", date))
         for date, expected in ((SAME, None), (LATER, None), (EARLIER, 412), ("soon", None)):
@@ -58,7 +58,7 @@ class Ranges(SynchronousTestCase):
         return requested_span(Headers([("range", said), *fields]), size, '"a"', CHANGED)
 
     def test_ranges(self) -> None:
-        """They are cut off at the end of the file; what is none is not looked at."""
+        """A range is clamped to the file's size, and invalid or multiple ranges are ignored."""
         for said, expected in (
             ("bytes=0-0", (0, 1)),
             ("bytes=2-", (2, 10)),
@@ -72,15 +72,15 @@ class Ranges(SynchronousTestCase):
         ):
             self.assertEqual(self.span(10, said), expected, said)
 
-    def test_nothing_there(self) -> None:
-        """Of a range without a byte the client learns how long the file is."""
+    def test_unsatisfiable(self) -> None:
+        """An unsatisfiable range gets 416 with the file's size."""
         for size, said in ((10, "bytes=10-"), (10, "bytes=-0"), (0, "bytes=0-"), (0, "bytes=-5")):
             error = self.assertRaises(HttpError, self.span, size, said)
             self.assertEqual(error.status, 416)
             self.assertEqual(error.headers, [("Content-Range", f"bytes */{size}")])
 
     def test_if_range(self) -> None:
-        """Who has a part of another version gets all of this one."""
+        """If If-Range does not match, the whole file is sent."""
         for said, counts in (('"a"', True), ('"b"', False), ('W/"a"', False), (SAME, True)):
             found = self.span(10, "bytes=1-", ("if-range", said))
             self.assertEqual(found, (1, 10) if counts else None, said)

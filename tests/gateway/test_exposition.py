@@ -1,4 +1,4 @@
-"""What Prometheus reads: the text format, and latencies in it."""
+"""Tests for the Prometheus text format and the latency histograms."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from filegrid.monitoring.exposition import Family, exposition
 
 class ExpositionTests(SynchronousTestCase):
     def test_text(self) -> None:
-        """A family has its head once; labels may be any text, and nothing unknown is said."""
+        """A family has one header, label values are escaped, and unknown values are omitted."""
         family = Family("a_bytes", "Of a.")
         family.add(1 << 40, disk='/srv/"a\\b"\n')
         family.add(None, disk="/srv/b")
@@ -47,8 +47,10 @@ class LatencyTests(SynchronousTestCase):
             self.failureResultOf(asking, type(outcome))
 
     def test_counted(self) -> None:
-        """Buckets add up, errors count by their status, and a client that left does not count.
-        No client makes a series of his own."""
+        """Buckets are cumulative, errors count by status, and cancelled requests are not counted.
+
+        Unknown methods share one label, so clients cannot create new series.
+        """
         self.ask("GET", 0.0625, Answer())
         self.ask("GET", 60, Answer(status=206))
         self.ask("GET", 0, NoSuchPath("nothing", "/a"))

@@ -1,4 +1,4 @@
-"""The free space on the page is what files can use."""
+"""Tests for the web page's estimate of the space that files can use."""
 
 from twisted.trial.unittest import SynchronousTestCase
 

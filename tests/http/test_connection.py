@@ -1,4 +1,4 @@
-"""A connection answers requests in order, reads no faster than they are handled, and ends."""
+"""Tests for an HTTP connection's request order, backpressure, timeouts and closing."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class ConnectionCase(SynchronousTestCase):
         self.clock = Clock()
 
     def meet(self, handler: Handler) -> Wire:
-        """A client, and what answers it by `handler`."""
+        """Return the client's end of a connection served by `handler`."""
         wire = Wire(Connection(handler, self.clock, lambda: 0.0, "198.51.100.7:4000"))
         self.addCleanup(wire.hang_up)
         return wire
@@ -50,8 +50,10 @@ class Exchanges(ConnectionCase):
         self.answers.append(Deferred(self.given_up.append))
         return await self.answers[-1]
 
-    def test_one(self) -> None:
-        """A request is handled once its headers are there, and its answer says how long it is."""
+    def test_single_request(self) -> None:
+        """A request is dispatched when its headers arrive, and the response has a
+        Content-Length.
+        """
         self.wire.send(ask("PUT", "/a%2Fb?c=+", "X-A: b", "Content-Length: 5"))
         (request,) = self.requests
         self.assertEqual((request.path, request.query), (b"/a%2Fb", b"c=+"))
@@ -64,7 +66,7 @@ class Exchanges(ConnectionCase):
         )
 
     def test_pipelined(self) -> None:
-        """Requests that come together are answered one after the other."""
+        """Pipelined requests are answered one at a time, in order."""
         self.wire.send(ask(target="/1") + ask(target="/2") + ask("HEAD", "/3"))
         for number in (1, 2, 3):
             self.assertEqual(self.requests[-1].target, b"/%d" % number)
@@ -76,7 +78,7 @@ class Exchanges(ConnectionCase):
         self.assertFalse(self.wire.closed)
 
     def test_body(self) -> None:
-        """The handler gets the pieces as they come; nothing is read that it does not take."""
+        """The body is streamed to the handler, and reading pauses while the buffer is full."""
         self.wire.send(ask("PUT", "/", f"Content-Length: {1024 * 1024}"))
         body = self.requests[0].body
         first = Deferred.fromCoroutine(body.next())
@@ -95,8 +97,7 @@ class Exchanges(ConnectionCase):
         following.addErrback(lambda _: None)
 
     def test_continue(self) -> None:
-        """A client that waits for it is told to go on once somebody wants its body, and not
-        before."""
+        """100 Continue is sent only when the handler starts to read the body."""
         self.wire.send(ask("PUT", "/", "Expect: 100-continue", "Content-Length: 2"))
         self.assertEqual(self.wire.take(), b"")
         piece = Deferred.fromCoroutine(self.requests[0].body.next())
@@ -107,15 +108,14 @@ class Exchanges(ConnectionCase):
         self.assertFalse(self.wire.closed)
 
     def test_refused_before_the_body(self) -> None:
-        """Who was not told to go on gets the answer, and the connection ends: nobody knows whether
-        the body will come."""
+        """A response before 100 Continue closes the connection, since the body may still follow."""
         self.wire.send(ask("PUT", "/", "Expect: 100-continue", "Content-Length: 2"))
         self.answers[0].errback(HttpError(401, "who is there?"))
         self.assertIn(b"Connection: close\r\n", self.wire.take())
         self.assertTrue(self.wire.closed)
 
     def test_body_not_wanted(self) -> None:
-        """The rest of a short body is passed over, and that of a long one ends the connection."""
+        """A short unread body is discarded, and a long one closes the connection."""
         self.wire.send(ask("PUT", "/", "Content-Length: 5") + b"abc")
         self.answers[0].callback(Answer())
         self.wire.send(b"de" + ask(target="/next"))
@@ -125,14 +125,14 @@ class Exchanges(ConnectionCase):
         self.answers[2].callback(Answer())
         self.assertTrue(self.wire.closed)
 
-    def test_gone(self) -> None:
-        """What is done for a client that goes is given up."""
+    def test_disconnect_cancels_handler(self) -> None:
+        """The handler is cancelled when the client disconnects."""
         self.wire.send(ask())
         self.wire.hang_up()
         self.assertEqual(self.given_up, self.answers)
 
     def test_half_closed(self) -> None:
-        """A client that sends no more gets all its answers, and then the end."""
+        """A client that half-closes receives all its responses before the connection closes."""
         self.wire.send(ask(target="/1") + ask(target="/2"))
         self.wire.connection.readConnectionLost()
         for number in (0, 1):
@@ -142,7 +142,7 @@ class Exchanges(ConnectionCase):
         self.assertTrue(self.wire.closed and not self.wire.aborted)
 
     def test_half_closed_too_early(self) -> None:
-        """Half a request is refused, and a connection without any ends without a word."""
+        """A half-close within a request is an error; one before any request closes silently."""
         for sent, expected in ((b"", b""), (b"GET / HT", b"HTTP/1.1 400 Bad Request")):
             wire = self.meet(self.handle)
             if sent:
@@ -158,7 +158,7 @@ class Exchanges(ConnectionCase):
         self.failureResultOf(more, HttpError)
 
     def test_errors(self) -> None:
-        """Errors of the grid, of HTTP and of ours become answers; users' text adds no header."""
+        """Exceptions become HTTP error responses, and their text cannot inject headers."""
         for error, expected in (
             (NoSuchPath("nothing\r\nhas: this path", "/a"), b"404 Not Found"),
             (Busy("full", retry_after_seconds=2.5), b"503 Service Unavailable"),
@@ -174,14 +174,14 @@ class Exchanges(ConnectionCase):
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
     def test_malformed(self) -> None:
-        """What is no HTTP is answered, and not read further."""
+        """Input that is not HTTP gets 400, and the connection is closed."""
         self.wire.send(b"\x16\x03\x01\r\n\r\n")
         self.assertIn(b"HTTP/1.1 400 Bad Request\r\n", self.wire.take())
         self.assertTrue(self.wire.closed)
 
 
 class Streams(ConnectionCase):
-    """Answers that are made while they are sent."""
+    """Tests for streamed responses."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -205,7 +205,7 @@ class Streams(ConnectionCase):
             self.closed = True
 
     def test_chunks(self) -> None:
-        """Without a length it goes out in chunks."""
+        """A response of unknown length uses chunked encoding."""
         self.wire.send(ask())
         body = self.wire.take().partition(b"\r\n\r\n")[2]
         self.assertEqual(body, b"a\r\n0123456789\r\n" * 3 + b"0\r\n\r\n")
@@ -217,20 +217,20 @@ class Streams(ConnectionCase):
         self.assertFalse(self.wire.closed)
 
     def test_old_client(self) -> None:
-        """One that knows no chunks reads to the end of the connection."""
+        """For an HTTP/1.0 client, closing the connection marks the end of the response."""
         self.wire.send(b"GET / HTTP/1.0\r\n\r\n")
         self.assertTrue(self.wire.take().endswith(b"\r\n\r\n" + b"0123456789" * 3))
         self.assertTrue(self.wire.closed and not self.wire.aborted)
 
     def test_slow_client(self) -> None:
-        """Nothing is made that a client does not take; at last it loses its place."""
+        """Streaming pauses for a slow client, and a client that stops reading is dropped."""
         self.wire.fill()
         self.wire.send(ask())
         self.assertEqual(self.made, 1)
         self.wire.drain()
         self.assertEqual(self.made, 3)
         self.wire.fill()
-        self.wire.unsent_bytes = 1000_000  # as of one large piece, of which some is taken in time
+        self.wire.unsent_bytes = 1000_000  # one large piece that drains at the minimum rate
         self.wire.send(ask())
         for _ in range(3):
             self.wire.unsent_bytes -= connection.MIN_SEND_BYTES
@@ -240,8 +240,7 @@ class Streams(ConnectionCase):
         self.assertTrue(self.wire.aborted and self.closed)
 
     def test_broken_off(self) -> None:
-        """An answer that does not become whole ends with a broken connection, never as if it
-        were."""
+        """A response that fails midway aborts the connection, so that it never looks complete."""
         self.error = NoSuchPath("gone", "/a")
         self.wire.send(ask())
         self.assertTrue(self.wire.aborted and self.closed)
@@ -257,7 +256,7 @@ class Streams(ConnectionCase):
 
 
 class Times(ConnectionCase):
-    """Who is slow holds his place for a bounded time."""
+    """Tests for the timeouts that apply to slow clients."""
 
     def setUp(self) -> None:
         super().setUp()
@@ -270,13 +269,13 @@ class Times(ConnectionCase):
         return Answer(body=b"%d" % length)
 
     def test_idle(self) -> None:
-        """A connection without requests ends without a word."""
+        """An idle connection is closed without a response."""
         self.clock.advance(connection.IDLE_SECONDS)
         self.assertTrue(self.wire.closed)
         self.assertEqual(self.wire.take(), b"")
 
     def test_headers(self) -> None:
-        """Headers that drip in are cut off, however regularly they drip."""
+        """Headers must be complete within HEAD_SECONDS, even if they arrive steadily."""
         self.wire.send(b"GET / HTTP/1.1\r\n")
         for _ in range(int(connection.HEAD_SECONDS)):
             self.assertFalse(self.wire.closed)
@@ -286,7 +285,7 @@ class Times(ConnectionCase):
         self.assertTrue(self.wire.closed)
 
     def test_body(self) -> None:
-        """A slow body is waited for, one that drips is not."""
+        """A slow body is accepted, but one below the minimum rate gets 408."""
         self.wire.send(ask("PUT", "/", "Content-Length: 1000000"))
         for _ in range(10):
             self.wire.send(b"a" * 60 * connection.SLOW_BYTES)
@@ -301,13 +300,13 @@ class Times(ConnectionCase):
         self.assertTrue(self.wire.closed)
 
     def test_too_long(self) -> None:
-        """A body that is longer than it was said to be is none."""
+        """A body longer than its Content-Length gets 400."""
         self.wire.send(ask("PUT", "/", "Content-Length: 5") + b"hello world")
         self.assertIn(b"HTTP/1.1 400 ", self.wire.take())
         self.assertTrue(self.wire.closed)
 
     def test_stop(self) -> None:
-        """A gateway that stops answers what is under way, and ends what is idle."""
+        """Stopping closes idle connections and lets in-flight requests finish."""
         self.wire.connection.stop()
         self.assertTrue(self.wire.closed)
         wire = self.meet(self.handle)

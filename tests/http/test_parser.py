@@ -1,4 +1,4 @@
-"""Requests come out of any pieces of the bytes alike, and what is unclear is refused."""
+"""Tests that the HTTP parser accepts input split anywhere and rejects ambiguous requests."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ Seen = tuple[str, bytes, bytes]
 
 
 def read(pieces: list[bytes]) -> list[Seen]:
-    """Method, target and body of each request that is whole."""
+    """Return the method, target and body of each complete request."""
     parser, seen = Parser(), list[Seen]()
     head, body = None, b""
     for piece in pieces:
@@ -44,7 +44,7 @@ def read(pieces: list[bytes]) -> list[Seen]:
 class Requests(SynchronousTestCase):
     @given(st.lists(st.integers(0, len(STREAM)), max_size=40))
     def test_any_split(self, cuts: list[int]) -> None:
-        """However the bytes are cut, the same requests come out, their targets as they were."""
+        """Any split of the input yields the same requests, with their targets unchanged."""
         ends = sorted({0, len(STREAM), *cuts})
         pieces = [STREAM[start:end] for start, end in pairwise(ends)]
         self.assertEqual(
@@ -61,7 +61,7 @@ class Requests(SynchronousTestCase):
         self.assertEqual(read([bytes([byte]) for byte in STREAM]), read([STREAM]))
 
     def test_head(self) -> None:
-        """What headers say of the connection is understood."""
+        """Repeated headers, Content-Length, Expect and Connection are parsed correctly."""
         parser = Parser()
         parser.feed(
             b"PUT / HTTP/1.1\r\nHost: g\r\nX-Two:  a \r\nx-two: b\r\nExpect: 100-Continue\r\n"
@@ -94,8 +94,8 @@ class Refused(SynchronousTestCase):
                 pass
         self.assertEqual(raised.exception.status, status, text)
 
-    def test_unclear(self) -> None:
-        """What two programs could read in two ways is no request."""
+    def test_ambiguous(self) -> None:
+        """A request that two parsers could interpret differently gets 400."""
         for fields in (
             b"Content-Length: 3\r\nContent-Length: 3",
             b"Content-Length: 3\r\nTransfer-Encoding: chunked",
@@ -125,13 +125,13 @@ class Refused(SynchronousTestCase):
         self.check(400, b"GET / HTTP/1.1\nHost: g\n\n")
         self.check(400, b"GET / HTTP/1.1\r\nHost: g\n\r\n")
 
-    def test_not_done_here(self) -> None:
+    def test_unsupported(self) -> None:
         self.check(501, b"PUT / HTTP/1.1\r\nHost: g\r\nTransfer-Encoding: gzip, chunked\r\n\r\n")
         self.check(417, b"PUT / HTTP/1.1\r\nHost: g\r\nExpect: miracles\r\n\r\n")
         self.check(505, b"PRI * HTTP/2.0\r\n\r\n")
 
     def test_chunks(self) -> None:
-        """Chunks that do not begin with a length, or are longer than it says, are no body."""
+        """Malformed chunk sizes, overlong chunks and invalid trailers are rejected."""
         begin = b"PUT / HTTP/1.1\r\nHost: g\r\nTransfer-Encoding: chunked\r\n\r\n"
         for chunk in (b"x\r\n", b"-1\r\n", b"\r\n\r\n", b"1\r\nab\r\n", b"1" * 2000):
             self.check(400, begin + chunk)
@@ -140,7 +140,7 @@ class Refused(SynchronousTestCase):
         self.check(431, begin + b"0\r\n" + b"A: b\r\n" * 2000)
 
     def test_bounded(self) -> None:
-        """Headers without an end are refused before they fill the memory."""
+        """Oversized headers are rejected before they exhaust memory."""
         self.check(431, b"GET /" + b"a" * MAX_HEAD_BYTES)
         self.check(431, b"GET / HTTP/1.1\r\nHost: g\r\n" + b"a:\r\n" * MAX_FIELDS + b"\r\n")
         parser = Parser()

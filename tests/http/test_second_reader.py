@@ -1,7 +1,7 @@
-"""What stands between a client and the gateway finds no other requests in the same bytes.
+"""Test against request smuggling: a proxy must find the same requests as the gateway.
 
-h11 stands for it here, since it is milder than our parser: a stream that we take as whole it reads
-in the same way, or refuses.
+h11 plays the proxy, because it is more lenient than our parser. If our parser accepts a stream as
+complete, h11 must parse it identically or reject it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from filegrid.http.messages import HttpError
 from filegrid.http.parser import Head, Parser
 
 Seen = list[tuple[bytes, bytes]]
-"""Target and body of each request."""
+"""The target and body of each request."""
 
 NEXT = [b"GET /next HTTP/1.1", b"Host: g", b""]
 CHUNKED = [b"PUT / HTTP/1.1", b"Host: g", b"Transfer-Encoding: chunked", b""]
@@ -39,7 +39,7 @@ LENGTHS = (
 
 
 def ours(stream: bytes) -> Seen | None:
-    """None where it is refused, or not whole."""
+    """Parse `stream` with our parser. Return None if it is rejected or incomplete."""
     parser, seen = Parser(), Seen()
     parser.feed(stream)
     try:
@@ -54,7 +54,9 @@ def ours(stream: bytes) -> Seen | None:
 
 
 def theirs(stream: bytes) -> Seen | None:
-    """The same, as h11 reads it; it takes one request, and leaves what is behind."""
+    """Parse `stream` with h11, one request at a time. Return None if it is rejected or
+    incomplete.
+    """
     seen = Seen()
     while stream:
         reader = h11.Connection(h11.SERVER)
@@ -74,7 +76,7 @@ def theirs(stream: bytes) -> Seen | None:
 
 
 def with_other_ends(lines: list[bytes]) -> Iterator[bytes]:
-    """These lines, of which any two end in any way."""
+    """Yield `lines` joined with every combination of line endings on any two of them."""
     for places in combinations(range(len(lines)), 2):
         for others in product(LINE_ENDS, repeat=2):
             ends = dict(zip(places, others, strict=True))
@@ -83,7 +85,9 @@ def with_other_ends(lines: list[bytes]) -> Iterator[bytes]:
 
 class SecondReader(SynchronousTestCase):
     def check(self, streams: Iterator[bytes], expected: Seen) -> None:
-        """Both read all of them alike, and `expected` from some."""
+        """Assert that both parsers agree on each stream that both accept, and that one yields
+        `expected`.
+        """
         found = []
         for stream in streams:
             seen = ours(stream)
@@ -97,7 +101,7 @@ class SecondReader(SynchronousTestCase):
         self.check(with_other_ends(MEASURED), [(b"/", b"ab\r\n"), (b"/next", b"")])
 
     def test_lengths(self) -> None:
-        """Whatever two headers say of the length."""
+        """The parsers agree for any pair of Content-Length and Transfer-Encoding headers."""
         body = b"0\r\n\r\n"
         streams = (
             b"\r\n".join([b"PUT / HTTP/1.1", b"Host: g", *fields, b"", body]) + b"\r\n".join(NEXT)

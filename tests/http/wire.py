@@ -1,4 +1,4 @@
-"""A connection whose other end is in the test's hands."""
+"""An in-memory HTTP connection whose client is driven by the test."""
 
 from __future__ import annotations
 
@@ -13,29 +13,29 @@ from filegrid.runtime import Bytes
 
 
 class Wire:
-    """The client's end of a connection, and the transport of the other one."""
+    """The client's end of a connection, which also serves as the server's transport."""
 
     def __init__(self, connection: Connection) -> None:
         self.connection = connection
         self.sent = b""
-        """By the gateway."""
+        """The bytes sent by the gateway."""
         self.paused = False
         self.unsent_bytes = 0
         self.closed = self.aborted = False
         self._producer: Any = None
-        connected: Any = connection  # whose makeConnection is untyped
+        connected: Any = connection  # makeConnection is untyped
         connected.makeConnection(self)
 
     def send(self, data: bytes) -> None:
         self.connection.dataReceived(data)
 
     def take(self) -> bytes:
-        """What the gateway has sent since the last time."""
+        """Return the bytes that the gateway has sent since the last call."""
         sent, self.sent = self.sent, b""
         return sent
 
     def fill(self) -> None:
-        """The client takes nothing for now."""
+        """Simulate a full send buffer by pausing the producer."""
         self._producer.pauseProducing()
 
     def drain(self) -> None:
@@ -46,7 +46,7 @@ class Wire:
             self.closed = True
             self.connection.connectionLost(Failure(ConnectionDone()))
 
-    # The transport.
+    # Transport methods.
 
     def writeSequence(self, data: Sequence[Bytes]) -> None:
         assert not self.closed

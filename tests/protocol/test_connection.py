@@ -1,4 +1,4 @@
-"""The protocol's rules, with two ends joined and no transport between them."""
+"""Tests for the protocol state machine, with two ends connected without a transport."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ E = TypeVar("E", bound=Event)
 
 
 def flow(source: Connection, target: Connection) -> list[Event]:
-    """Carry what `source` has to say; what `target` makes of it."""
+    """Deliver the pending output of `source` to `target`, and return the resulting events."""
     return list(target.receive(b"".join(bytes(piece) for piece in source.bytes_to_send())))
 
 
 def pair(plane: Plane = Plane.CONTROL) -> tuple[Connection, Connection]:
-    """A client's and a head's end, before their HELLOs."""
+    """Return a client's and a head's connection, before the HELLO exchange."""
     return Connection(plane, hello_of(CLIENT), HEAD), Connection(plane, hello_of(HEAD), CLIENT)
 
 
@@ -64,7 +64,7 @@ def opened(plane: Plane = Plane.CONTROL) -> tuple[Connection, Connection]:
 
 class Hellos(SynchronousTestCase):
     def test_exchange(self) -> None:
-        """Each end learns what the other says of itself."""
+        """A HELLO reaches the peer unchanged."""
         client, head = pair()
         client.say_hello()
         (event,) = flow(client, head)
@@ -83,7 +83,7 @@ class Hellos(SynchronousTestCase):
         raise self.failureException("nothing was refused")
 
     def test_newer_version(self) -> None:
-        """A newer protocol version is refused by number (R24)."""
+        """An unsupported protocol version is rejected with an error that states it (R24)."""
         hello = hello_of(CLIENT)
         hello.protocol_version = 9
         error = self.refused(hello)
@@ -91,14 +91,14 @@ class Hellos(SynchronousTestCase):
         self.assertIn("versions 9 to 9", str(error))
 
     def test_other_releases(self) -> None:
-        """Two nodes speak the newest version that both know; with none, the older one is named."""
+        """Two nodes negotiate the newest protocol version that both support."""
         hello = hello_of(CLIENT)
         hello.newest_version = NEWEST_VERSION + 5
         client, head = Connection(Plane.CONTROL, hello, HEAD), pair()[1]
         client.say_hello()
         flow(client, head)
         self.assertEqual(head.version, NEWEST_VERSION)
-        first = hello_of(CLIENT)  # as the first release says it
+        first = hello_of(CLIENT)  # as the first release sends it
         first.ClearField("newest_version")
         client, head = Connection(Plane.CONTROL, first, HEAD), pair()[1]
         client.say_hello()
@@ -106,7 +106,7 @@ class Hellos(SynchronousTestCase):
         self.assertEqual(head.version, PROTOCOL_VERSION)
 
     def test_other_grid(self) -> None:
-        """A peer of another grid is refused, with both ids."""
+        """A peer of another grid is rejected with an error that names its grid id."""
         error = self.refused(hello_of(Identity("other", Role.CLIENT, "me")))
         self.assertIsInstance(error, WrongGrid)
         self.assertIn("other", str(error))
@@ -116,8 +116,8 @@ class Hellos(SynchronousTestCase):
         for role, name in ((Role.CLIENT, "you"), (Role.OPERATOR, "me")):
             self.assertIsInstance(self.refused(hello_of(Identity("g", role, name))), NotPermitted)
 
-    def test_nothing_comes_before_it(self) -> None:
-        """Any frame but HELLO is malformed before it, and HELLO is malformed after it."""
+    def test_hello_is_first_and_only_once(self) -> None:
+        """Any other frame before HELLO is malformed, and so is a second HELLO."""
         client, head = pair()
         client.call(GetStatus(), timeout_ms=1)
         self.assertRaises(MalformedFrame, flow, client, head)
@@ -128,7 +128,7 @@ class Hellos(SynchronousTestCase):
 
 class Calls(SynchronousTestCase):
     def test_call_and_answer(self) -> None:
-        """A request comes with its envelope, and its answer with the call's id."""
+        """A request arrives with its call metadata, and the reply carries the call's id."""
         client, head = opened()
         once = Once(session=5, sequence=2)
         call_id = client.call(Stat(path="/x"), timeout_ms=250, trace_id=99, once=once)
@@ -143,7 +143,7 @@ class Calls(SynchronousTestCase):
         self.assertEqual((answer.call_id, answer.outcome), (call_id, Done()))
 
     def test_answer_too_long(self) -> None:
-        """An answer that fits into no frame fails its own call, and not all that are under way."""
+        """A reply that is too large for a frame fails only its own call."""
         client, head = opened()
         first, second = (client.call(Stat(path="/x"), timeout_ms=250) for _ in range(2))
         flow(client, head)
@@ -155,7 +155,7 @@ class Calls(SynchronousTestCase):
         self.assertEqual((failed.call_id, answered.outcome), (first, Done()))
 
     def test_empty_answer_keeps_its_type(self) -> None:
-        """A message with nothing in it arrives as that message."""
+        """An empty message keeps its type."""
         client, head = opened()
         call_id = client.call(GetStatus(), timeout_ms=1)
         (event,) = flow(client, head)
@@ -166,7 +166,7 @@ class Calls(SynchronousTestCase):
         assert isinstance(reply, ReplyReceived)
         self.assertIsInstance(reply.outcome, Listing)
 
-    def test_error_keeps_its_class_and_words(self) -> None:
+    def test_error_keeps_its_class_and_message(self) -> None:
         """An error crosses the wire with its class, subject and advice."""
         client, head = opened()
         call_id = client.call(Stat(path="/x"), timeout_ms=1)
@@ -178,7 +178,7 @@ class Calls(SynchronousTestCase):
         self.assertEqual(str(event.outcome), "/x: nothing is there; look again")
 
     def test_too_many_in_flight(self) -> None:
-        """Call 1,025 is answered "busy"; the others are not touched (R23)."""
+        """A call beyond MAX_CALLS_IN_FLIGHT gets Busy, and the others are unaffected (R23)."""
         client, head = opened()
         for _ in range(MAX_CALLS_IN_FLIGHT):
             client.call(GetStatus(), timeout_ms=1)
@@ -190,8 +190,8 @@ class Calls(SynchronousTestCase):
         self.assertEqual(event.call_id, extra)
         self.assertGreater(event.outcome.retry_after_seconds, 0)
 
-    def test_answered_calls_make_room(self) -> None:
-        """What is answered or cancelled no longer counts as in flight."""
+    def test_finished_calls_free_slots(self) -> None:
+        """Answered and cancelled calls no longer count as in flight."""
         client, head = opened()
         ids = [client.call(GetStatus(), timeout_ms=1) for _ in range(MAX_CALLS_IN_FLIGHT)]
         flow(client, head)
@@ -212,7 +212,7 @@ class Calls(SynchronousTestCase):
         head.reply(call_id, Done())
         self.assertEqual(head.bytes_to_send(), [])
 
-    def test_told_without_an_answer(self) -> None:
+    def test_one_way_message(self) -> None:
         client, head = opened()
         client.tell(Probe(coordinates=True))
         (event,) = flow(client, head)
@@ -221,8 +221,8 @@ class Calls(SynchronousTestCase):
         head.reply(event.call.id, Done())
         self.assertEqual(head.bytes_to_send(), [])
 
-    def test_most_calls_are_not_told(self) -> None:
-        """Else nothing would bound how many of one peer are worked on."""
+    def test_ordinary_request_needs_call_id(self) -> None:
+        """Ordinary requests cannot be one-way, which would bypass the in-flight limit."""
         client, head = opened()
         client.tell(Stat(path="/a"))
         with self.assertRaisesRegex(MalformedFrame, "stat request must have a call id"):
@@ -237,7 +237,9 @@ class Calls(SynchronousTestCase):
         self.assertRaises(MalformedFrame, list, head.receive(stream))
 
     def test_unknown_request_and_answer(self) -> None:
-        """A request of a newer release is answered by name; so is such an answer."""
+        """An unknown request gets UnknownRequest, and an unknown reply becomes
+        UnsupportedVersion.
+        """
         client, head = opened()
         frame = Frame()
         frame.call.id = 1
@@ -251,7 +253,7 @@ class Calls(SynchronousTestCase):
         self.assertIsInstance(event.outcome, UnsupportedVersion)
 
     def test_unknown_to_the_first_release(self) -> None:
-        """It says so in its own way; the caller gets the same error, which names the node."""
+        """The first release's error for an unknown request is also converted to UnknownRequest."""
         client, head = opened()
         call_id = client.call(GetStatus(), timeout_ms=1)
         flow(client, head)
@@ -263,7 +265,7 @@ class Calls(SynchronousTestCase):
 
 class Transfers(SynchronousTestCase):
     def test_pieces_and_end(self) -> None:
-        """Pieces come in order, and the end only with the last byte of the last frame."""
+        """Pieces arrive in order, and only the final one has the `last` flag and the digest."""
         client, head = opened(Plane.DATA)
         client.data(4, b"abc")
         client.data(4, b"de", last=True, digest=b"d" * 32)
@@ -290,7 +292,7 @@ class Transfers(SynchronousTestCase):
 
 class Ends(SynchronousTestCase):
     def test_reason_reaches_the_peer(self) -> None:
-        """Who closes says why, once, before and after the HELLO."""
+        """The reason for closing is sent once, whether before or after HELLO."""
         for ends in (pair(), opened()):
             client, head = ends
             head.fail(WrongGrid("not here"))

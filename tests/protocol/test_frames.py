@@ -1,4 +1,4 @@
-"""Frames: any split of the bytes gives the same frames, and limits hold before memory is taken."""
+"""Tests that frames decode from any split of the input, and that limits apply before allocation."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ CUTS = st.lists(st.integers(min_value=0, max_value=3000), max_size=12)
 
 
 def decode(plane: Plane, pieces: list[bytes]) -> list[tuple[Frame, bytes]]:
-    """Frames with their whole bodies."""
+    """Return the decoded frames with their complete bodies."""
     decoder = FrameDecoder(plane)
     frames: list[tuple[Frame, bytes]] = []
     for piece in pieces:
@@ -43,7 +43,7 @@ class AnySplit(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(bodies=BODIES, cuts=CUTS)
     def test_split(self, bodies: list[bytes], cuts: list[int]) -> None:
-        """However the bytes are cut, the frames and their bodies are the same."""
+        """Any split of the input yields the same frames and bodies."""
         sent = [
             (Frame(data=Data(call_id=number), body_bytes=len(body)), body)
             for number, body in enumerate(bodies, 1)
@@ -54,7 +54,7 @@ class AnySplit(SynchronousTestCase):
         self.assertEqual(decode(Plane.DATA, pieces), sent)
 
     def test_byte_by_byte(self) -> None:
-        """A frame that comes a byte at a time is whole with its last byte and not before."""
+        """A frame fed byte by byte is delivered exactly at its last byte."""
         frame = Frame(call=Call(id=7, stat=Stat(path="/a" * 100)))
         stream = encode(frame)
         decoder = FrameDecoder(Plane.CONTROL)
@@ -63,7 +63,7 @@ class AnySplit(SynchronousTestCase):
         self.assertEqual(list(decoder.feed(stream[-1:])), [frame])
 
     def test_body_is_not_copied(self) -> None:
-        """Body pieces are views of the very bytes that came from the transport."""
+        """Body pieces are views of the received buffer, not copies."""
         header = encode(Frame(data=Data(call_id=1), body_bytes=5000))
         received = header + b"x" * 5000
         *_, piece = FrameDecoder(Plane.DATA).feed(received)
@@ -73,7 +73,7 @@ class AnySplit(SynchronousTestCase):
 
 class Limits(SynchronousTestCase):
     def test_four_gib_prefix(self) -> None:
-        """A length of 4 GiB is refused at its fourth byte, with the limit that it breaks."""
+        """A 4 GiB length prefix is rejected immediately, with an error that states the limit."""
         decoder = FrameDecoder(Plane.CONTROL)
         error = self.assertRaises(FrameTooLarge, list, decoder.feed(b"\xff\xff\xff\xff"))
         self.assertIn(str(MAX_CONTROL_BYTES), str(error))
@@ -92,7 +92,7 @@ class Limits(SynchronousTestCase):
             self.assertRaises(FrameTooLarge, list, FrameDecoder(plane).feed(stream))
 
     def test_incomplete_header_is_all_that_is_kept(self) -> None:
-        """What is kept of an incomplete frame never exceeds the bytes that came."""
+        """The decoder buffers only the bytes received, not the announced length."""
         decoder = FrameDecoder(Plane.CONTROL)
         list(decoder.feed(struct.pack(">I", MAX_CONTROL_BYTES) + b"x" * 10))
         self.assertLess(len(decoder._partial), 20)
@@ -102,21 +102,21 @@ class Garbage(SynchronousTestCase):
     @settings(max_examples=50, deadline=None, database=None)
     @given(st.binary(min_size=1, max_size=200))
     def test_noise(self, noise: bytes) -> None:
-        """Noise is refused as malformed or waits for more; nothing else comes of it."""
+        """Random bytes either decode as a frame or raise MalformedFrame."""
         decoder = FrameDecoder(Plane.CONTROL)
         try:
             items = list(decoder.feed(struct.pack(">I", len(noise)) + noise))
         except MalformedFrame:
             return
-        for item in items:  # some noise is a frame
+        for item in items:  # random bytes can be a valid frame
             self.assertIsInstance(item, Frame)
 
     def test_empty_frame(self) -> None:
-        """A frame of no kind is malformed."""
+        """An empty frame is malformed."""
         self.assertRaises(MalformedFrame, list, FrameDecoder(Plane.CONTROL).feed(b"\0\0\0\0"))
 
     def test_frames_before_the_broken_one_count(self) -> None:
-        """Frames that came whole before the noise are delivered."""
+        """Complete frames that precede invalid input are still delivered."""
         good = encode(Frame(cancel=Cancel(call_id=3)))
         feed = FrameDecoder(Plane.CONTROL).feed(good + b"\xff" * 8)
         first = next(feed)
@@ -126,8 +126,8 @@ class Garbage(SynchronousTestCase):
 
 
 class Buffers(SynchronousTestCase):
-    def test_used_again(self) -> None:
-        """A frame keeps nothing of the buffer that it was read from."""
+    def test_buffer_can_be_reused(self) -> None:
+        """A decoded frame does not refer to the buffer that it was read from."""
         sent = Frame()
         sent.call.publish.data = b"x" * 20_000
         buffer = bytearray(encode(sent))

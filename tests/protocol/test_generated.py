@@ -1,4 +1,4 @@
-"""The committed protobuf modules are what protoc makes of the .proto files."""
+"""Test that the committed protobuf modules match the .proto files."""
 
 from __future__ import annotations
 

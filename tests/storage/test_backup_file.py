@@ -1,4 +1,4 @@
-"""The file of a backup: what is not as it was written is refused."""
+"""Tests for verifying backup files."""
 
 from __future__ import annotations
 
@@ -33,13 +33,13 @@ def reading(content: bytes) -> Callable[[int, int], bytes]:
 
 
 class Format(SynchronousTestCase):
-    def test_whole(self) -> None:
-        """A backup says of itself what it is."""
+    def test_valid(self) -> None:
+        """Verifying a valid backup returns its header."""
         header = verify(reading(made()), "b")
         self.assertEqual((header.grid_id, header.lineage, header.index), ("g", 3, 9))
 
     def test_any_pieces(self) -> None:
-        """However its bytes are cut, it is the same."""
+        """Verification succeeds however the input is split."""
         for size in (1, 7, HEADER_BYTES - 1, HEADER_BYTES, HEADER_BYTES + 1, 1 << 20):
             verifier = Verifier("b")
             for start in range(0, len(made()), size):
@@ -47,7 +47,7 @@ class Format(SynchronousTestCase):
             self.assertEqual(verifier.end().index, 9)
 
     def test_damage(self) -> None:
-        """A flipped bit, anywhere, is found; so is an end that is missing or too much."""
+        """A flipped bit, truncation or trailing data raises IntegrityError."""
         content = made()
         for offset in (0, 9, 20, 40, HEADER_BYTES - 1, HEADER_BYTES, len(content) - 1):
             damaged = bytearray(content)
@@ -57,12 +57,12 @@ class Format(SynchronousTestCase):
             self.assertRaises(IntegrityError, verify, reading(other), "b")
 
     def test_other_file(self) -> None:
-        """A file that is none is named so."""
+        """The error for any other file states that it is not a backup."""
         error = self.assertRaises(IntegrityError, verify, reading(b"x" * 10_000), "notes.txt")
         self.assertIn("notes.txt: this is not a FileGrid backup", str(error))
 
     def test_newer(self) -> None:
-        """One of a later release is refused by its version (R24)."""
+        """A backup in a newer format raises UnsupportedVersion (R24)."""
         page = bytearray(made())
         struct.pack_into(">H", page, 8, FORMAT_VERSION + 1)
         page[16:32] = blake3(bytes(page[:16] + page[32:HEADER_BYTES])).digest(16)

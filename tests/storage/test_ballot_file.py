@@ -34,11 +34,11 @@ class BallotFileTests(unittest.SynchronousTestCase):
             file.pwrite([data], 0)
 
     def test_none(self) -> None:
-        """A new node has taken part in nothing."""
+        """A new node has an empty ballot."""
         self.assertEqual(self.file.read(), Ballot())
 
     def test_stored(self) -> None:
-        """A vote, or an epoch without one, survives the loss of power once it is written."""
+        """A written vote, or an epoch without a vote, survives a power loss."""
         for ballot in (VOTE, Ballot(8), Ballot(9, Member("head-1", b"\0\1"))):
             self.file.write(ballot)
             self.disk.crash()
@@ -46,9 +46,10 @@ class BallotFileTests(unittest.SynchronousTestCase):
             self.assertEqual(self.file.read(), ballot)
 
     def test_begin(self) -> None:
-        """A node that starts with a longer lease than before stores that first; with a shorter one
-        it is told of the longer one, until it has voted."""
-        self.file.write(VOTE)  # by a release that does not say it
+        """At startup, a longer lease is persisted; with a shorter one, the stored lease is
+        returned.
+        """
+        self.file.write(VOTE)  # like an older release, without a lease
         for lease_seconds, promised_seconds in ((1.0, 1.0), (5.0, 5.0), (2.0, 5.0)):
             ballot = self.file.begin(lease_seconds)
             self.assertEqual((ballot, ballot.lease_seconds), (VOTE, promised_seconds))
@@ -56,9 +57,8 @@ class BallotFileTests(unittest.SynchronousTestCase):
             self.file = BallotFile(self.disk, PATH)
             self.assertEqual(self.file.read().lease_seconds, promised_seconds)
 
-    def test_other_folder(self) -> None:
-        """A vote in the empty folder under a lost disk's mount point is none: it would be gone when
-        the disk is back."""
+    def test_unmounted_disk(self) -> None:
+        """A vote is not written under an empty mount point, where remounting would hide it."""
         self.file.write(VOTE)
         self.disk.unmount("/node")
         self.assertRaises(DiskFailed, self.file.write, Ballot(8))
@@ -67,7 +67,7 @@ class BallotFileTests(unittest.SynchronousTestCase):
         self.assertEqual(self.file.read(), VOTE)
 
     def test_power_loss(self) -> None:
-        """Whenever the power fails, the vote is the old or the new one, never a mixture."""
+        """A power loss at any step leaves the old vote or the new one, never a mixture."""
         later = Ballot(8, Member("head-3", b"another"))
         seen = set()
         for seed in range(8):
@@ -89,14 +89,14 @@ class BallotFileTests(unittest.SynchronousTestCase):
         self.assertLessEqual({(False, 7), (True, 8)}, seen)
 
     def test_failed(self) -> None:
-        """A vote that could not be made durable is an error: nobody may be told of it (R16)."""
+        """A vote that cannot be made durable raises DiskFailed, so that it is not sent (R16)."""
         self.file.write(VOTE)
         self.disk.fail_next("datasync", errno.EIO)
         self.assertRaises(DiskFailed, self.file.write, Ballot(8))
         self.assertEqual(self.file.read(), VOTE)
 
     def test_damaged(self) -> None:
-        """A damaged vote is told, wherever the damage is, and not guessed (R3)."""
+        """Any corruption or truncation of the ballot file raises IntegrityError (R3)."""
         self.file.write(VOTE)
         whole = read_file(self.disk, PATH)
         for place in range(len(whole)):
@@ -108,7 +108,7 @@ class BallotFileTests(unittest.SynchronousTestCase):
             self.assertRaises(IntegrityError, self.file.read)
 
     def test_newer(self) -> None:
-        """A vote that a later release stored is refused by name (R24)."""
+        """A ballot file in a newer format raises UnsupportedVersion (R24)."""
         self.file.write(VOTE)
         content = struct.pack(">6sH", b"FGBALL", 2) + b"anything"
         self.put(content + blake3(content).digest(16))

@@ -1,4 +1,4 @@
-"""A node's data folder opens for its own node alone."""
+"""Tests that a data folder can be opened only by its own node."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PATH = "/data/chunk-1"
 
 
 class DataFolderTests(SynchronousTestCase):
-    """Opening it, again, and where that must fail."""
+    """Tests for creating, reopening and rejecting data folders."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
@@ -67,14 +67,14 @@ class DataFolderTests(SynchronousTestCase):
         self.assertNotEqual(self.open(create=True).incarnation, first.incarnation)
 
     def test_missing(self) -> None:
-        """Without leave to create, a missing or empty folder is a disk that is not mounted."""
+        """Without `create`, a missing or empty folder is reported as an unmounted disk."""
         self.refused(DiskFailed, "mount")
         self.disk.make_folders(PATH)
         self.refused(DiskFailed, "mount")
         self.assertEqual(self.disk.names(PATH), [])
 
     def test_foreign(self) -> None:
-        """A folder of another grid, role or name is refused, and then still free to open."""
+        """A folder of another grid, role or name is rejected and is not left locked."""
         self.open(create=True).close()
         self.refused(WrongGrid, "grid g", "other", grid_id="other")
         self.refused(InvalidRequest, "chunk chunk-1", "chunk-2", name="chunk-2")
@@ -89,13 +89,13 @@ class DataFolderTests(SynchronousTestCase):
         self.open()
 
     def test_newer_format(self) -> None:
-        """A folder of a newer release is refused by its version."""
+        """A folder in a newer format raises UnsupportedVersion."""
         self.open(create=True).close()
         self.edit(format=2)
         self.refused(UnsupportedVersion, "format 2")
 
     def test_unreadable(self) -> None:
-        """What cannot be understood or read is refused, and nothing is changed."""
+        """A corrupt or unreadable node file is rejected and left unchanged."""
         self.open(create=True).close()
         self.edit(incarnation="short")
         self.refused(IntegrityError, "node")
@@ -107,7 +107,7 @@ class DataFolderTests(SynchronousTestCase):
         self.refused(DiskFailed)
 
     def test_failing_disk(self) -> None:
-        """A disk that cannot store the boot count lets no node start."""
+        """A node does not start if its boot count cannot be stored."""
         self.open(create=True).close()
         for operation, code, kind in (
             ("datasync", errno.EIO, DiskFailed),
@@ -118,8 +118,8 @@ class DataFolderTests(SynchronousTestCase):
             self.refused(kind)
         self.assertEqual(self.open().boot_count, 2)
 
-    def test_only_read(self) -> None:
-        """Who need not write may open what can only be read, but make nothing there."""
+    def test_read_only(self) -> None:
+        """With `must_write=False`, a folder on a read-only disk can be opened but not created."""
         self.disk.read_only = True
         self.refused(DiskFailed, create=True, must_write=False)
         self.disk.read_only = False

@@ -22,7 +22,7 @@ CONTENT = bytes(range(251)) * (2 * BUFFER_BYTES // 251 + 2500)
 
 
 class DirectFileTests(SynchronousTestCase):
-    """Whatever is written, and however it goes to the disk, is what is read."""
+    """Tests that data reads back unchanged, with or without direct I/O."""
 
     def setUp(self) -> None:
         self.disk = RealDisk()
@@ -35,7 +35,7 @@ class DirectFileTests(SynchronousTestCase):
         return self.disk.create_bulk(str(self.folder / str(self.count)))
 
     def check(self, file: File, expected: bytes) -> None:
-        """It reads back, and is on the disk under its name."""
+        """Assert that the file contains `expected`, both through its handle and by its path."""
         file.datasync()
         self.assertEqual(file.size(), len(expected))
         self.assertEqual(file.pread(len(expected) + 1, 0), expected)
@@ -47,7 +47,9 @@ class DirectFileTests(SynchronousTestCase):
         end=st.sampled_from([0, 10, 4096, BUFFER_BYTES, len(CONTENT)]),
     )
     def test_any_cut(self, cuts: list[int], start: int, end: int) -> None:
-        """However a content is cut, and wherever it begins; then a header, as chunks have one."""
+        """Data written in any pieces at any offset, followed by a header at offset 0, reads
+        back.
+        """
         data = CONTENT[:end]
         edges = [0, *sorted(min(cut, end) for cut in cuts), end]
         with closing(self.create()) as file:
@@ -57,15 +59,15 @@ class DirectFileTests(SynchronousTestCase):
             file.pwrite([b"h" * start], 0)
             self.check(file, b"h" * start + data + b"end")
 
-    def test_what_a_disk_refuses(self) -> None:
-        """Where direct writing does not work after all, the page cache is used."""
+    def test_falls_back_to_page_cache(self) -> None:
+        """If a direct write fails with EINVAL, the page cache is used instead."""
         refusal = OSError(errno.EINVAL, "no")
         with closing(self.create()) as file, mock.patch.object(os, "pwrite", side_effect=refusal):
             file.pwrite([CONTENT], 0)
             self.check(file, CONTENT)
 
     def test_short_writes(self) -> None:
-        """What the system wrote only in part is gone on with."""
+        """A short write is continued until all data is written."""
         real = os.pwrite
         with (
             closing(self.create()) as file,
@@ -74,14 +76,14 @@ class DirectFileTests(SynchronousTestCase):
             file.pwrite([CONTENT], 0)
             self.check(file, CONTENT)
 
-    def test_errors_are_told(self) -> None:
-        """A disk that fails is never taken for one that wants something else."""
+    def test_io_error_is_raised(self) -> None:
+        """An I/O error is raised instead of causing a fallback to the page cache."""
         failure = OSError(errno.EIO, "broken")
         with closing(self.create()) as file, mock.patch.object(os, "pwrite", side_effect=failure):
             self.assertRaises(OSError, file.pwrite, [CONTENT], 0)
 
     def test_bounded(self) -> None:
-        """Only so many files have a buffer; it is free again when they are closed."""
+        """At most MAX_BUFFERS files use direct I/O, and closing a file releases its buffer."""
         files = [self.create() for _ in range(MAX_BUFFERS + 2)]
         direct = [isinstance(file, DirectFile) for file in files]
         for file in files:
@@ -93,7 +95,7 @@ class DirectFileTests(SynchronousTestCase):
         self.assertEqual((direct.count(True), again), (MAX_BUFFERS, True))
 
     def test_closed(self) -> None:
-        """A file that was closed takes nothing, and closing it again does no harm."""
+        """A closed file rejects writes and syncs, and closing is idempotent."""
         file = self.create()
         file.close()
         file.close()

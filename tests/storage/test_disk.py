@@ -1,4 +1,4 @@
-"""The real disk and the simulated one keep the same contract."""
+"""Contract tests shared by the real disk and the simulated disk."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from filegrid.storage.disk import RealDisk, grid_errors, read_file, replace_file
 
 
 class DiskContract(SynchronousTestCase):
-    """What every disk does, in the folder `root`."""
+    """Tests that every disk must pass, run in the folder `root`."""
 
     disk: Disk
     root: str
@@ -32,7 +32,7 @@ class DiskContract(SynchronousTestCase):
         return path
 
     def test_write_and_read(self) -> None:
-        """Pieces lie one after the other, and a read ends at the end of the file."""
+        """Pieces are written contiguously, and a read stops at the end of the file."""
         with closing(self.disk.create(f"{self.root}/a")) as file:
             file.pwrite([b"one", b"", bytearray(b"two"), memoryview(b"three")], 2)
             self.assertEqual(file.pread(100, 0), b"\0\0onetwothree")
@@ -41,7 +41,7 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(file.size(), 13)
 
     def test_many_pieces(self) -> None:
-        """More pieces than one system call takes are all written."""
+        """A write with more pieces than one system call accepts is written completely."""
         pieces = [bytes([number % 251]) * 3 for number in range(3000)]
         with closing(self.disk.create(f"{self.root}/a")) as file:
             file.pwrite(pieces, 0)
@@ -49,7 +49,7 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(file.pread(9000, 0), b"".join(pieces))
 
     def test_truncate(self) -> None:
-        """A file is cut, and grows by zeros."""
+        """Truncation shortens a file or extends it with zeros."""
         with closing(self.disk.create(f"{self.root}/a")) as file:
             file.pwrite([b"abcdef"], 0)
             file.truncate(2)
@@ -57,12 +57,12 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(file.pread(10, 0), b"ab\0\0")
 
     def test_create_refuses_existing(self) -> None:
-        """A file is created once."""
+        """Creating an existing file raises FileExistsError."""
         path = self.write("a", b"")
         self.assertRaises(FileExistsError, self.disk.create, path)
 
     def test_missing(self) -> None:
-        """What is missing is a FileNotFoundError for every method."""
+        """Every method raises FileNotFoundError for a missing path."""
         path = f"{self.root}/missing"
         self.assertRaises(FileNotFoundError, self.disk.open, path)
         self.assertRaises(FileNotFoundError, self.disk.settle, path)
@@ -74,7 +74,7 @@ class DiskContract(SynchronousTestCase):
         self.assertFalse(self.disk.exists(path))
 
     def test_copy_database(self) -> None:
-        """A copy of a database is a plain file of one moment, and a database again."""
+        """A database copy is a single-file snapshot that can be opened as a database."""
         with closing(self.disk.database(f"{self.root}/a")) as database:
             database.execute("CREATE TABLE t (x)")
             database.execute("INSERT INTO t VALUES (1)")
@@ -89,7 +89,7 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(database.execute("SELECT x FROM t").fetchall(), [(1,)])
 
     def test_copy_without(self) -> None:
-        """Of a table that is left out there is no trace in the copy; the table itself is there."""
+        """An excluded table is empty in the copy, and none of its data remains in the file."""
         with closing(self.disk.database(f"{self.root}/a")) as database:
             database.execute("CREATE TABLE t (x)")
             database.execute("CREATE TABLE secret (x)")
@@ -105,7 +105,7 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(database.execute("SELECT x FROM secret").fetchall(), [])
 
     def test_read_only(self) -> None:
-        """A file opened to read is not written."""
+        """A file opened read-only rejects writes."""
         path = self.write("a", b"kept")
         with closing(self.disk.open(path)) as file:
             self.assertRaises(OSError, file.pwrite, [b"lost"], 0)
@@ -115,14 +115,14 @@ class DiskContract(SynchronousTestCase):
             self.assertEqual(file.pread(10, 0), b"Kept")
 
     def test_settle(self) -> None:
-        """What was written is there after it, synced or not."""
+        """Written data is still readable after `settle`, even if it was not synced."""
         with closing(self.disk.create(f"{self.root}/a")) as file:
             file.pwrite([b"kept"], 0)
             self.disk.settle(f"{self.root}/a")
             self.assertEqual(file.pread(10, 0), b"kept")
 
     def test_try_to_write(self) -> None:
-        """It leaves nothing, also where an earlier try was cut short."""
+        """The write probe leaves no file behind, and removes one left by a crash."""
         self.write("probe", b"of a crash")
         try_to_write(self.disk, self.root, 100_000)
         self.assertEqual(self.disk.names(self.root), [])
@@ -130,7 +130,7 @@ class DiskContract(SynchronousTestCase):
         self.assertEqual(self.disk.names(self.root), [])
 
     def test_closed(self) -> None:
-        """A closed file refuses everything but to be closed again."""
+        """A closed file rejects all operations except `close`."""
         file = self.disk.create(f"{self.root}/a")
         file.close()
         file.close()
@@ -139,7 +139,7 @@ class DiskContract(SynchronousTestCase):
         self.assertRaises(OSError, file.datasync)
 
     def test_rename_replaces(self) -> None:
-        """A rename takes the place of what has the name, in another folder too."""
+        """A rename replaces the target, even in another folder."""
         self.disk.make_folders(f"{self.root}/deep/er")
         source, target = self.write("a", b"new"), self.write("deep/er/b", b"old")
         self.disk.rename(source, target)
@@ -147,7 +147,7 @@ class DiskContract(SynchronousTestCase):
         self.assertEqual(self.disk.names(self.root), ["deep"])
 
     def test_removed_file_stays_open(self) -> None:
-        """Who has a removed file open still reads it."""
+        """An open file can still be read after it is removed."""
         path = self.write("a", b"still here")
         with closing(self.disk.open(path)) as file:
             self.disk.remove(path)
@@ -164,18 +164,18 @@ class DiskContract(SynchronousTestCase):
         self.assertEqual(self.disk.names(self.root), ["a", "b", "c"])
 
     def test_folder_over_file(self) -> None:
-        """No folder is made where a file is."""
+        """A file cannot be replaced by a folder or listed as one."""
         path = self.write("a", b"")
         self.assertRaises(FileExistsError, self.disk.make_folders, path)
         self.assertRaises(NotADirectoryError, self.disk.names, path)
 
     def test_space(self) -> None:
-        """There is no more free than there is."""
+        """Free space is positive and no greater than the capacity."""
         capacity, free = self.disk.space(self.root)
         self.assertTrue(0 < free <= capacity)
 
     def test_lock(self) -> None:
-        """A lock is held once, until it is closed."""
+        """A lock is exclusive until it is closed."""
         path = f"{self.root}/lock"
         held = self.disk.lock(path)
         self.assertRaises(BlockingIOError, self.disk.lock, path)
@@ -183,7 +183,7 @@ class DiskContract(SynchronousTestCase):
         self.disk.lock(path).close()
 
     def test_database(self) -> None:
-        """A database outlives its connection, with what was committed."""
+        """Only committed data is present after a database is reopened."""
         with closing(self.disk.database(f"{self.root}/db")) as first:
             first.execute("CREATE TABLE t (x)")
             first.execute("INSERT INTO t VALUES (1)")
@@ -194,7 +194,7 @@ class DiskContract(SynchronousTestCase):
         self.assertTrue(self.disk.exists(f"{self.root}/db"))
 
     def test_replace_file(self) -> None:
-        """A small file is replaced, also where an earlier try was cut short."""
+        """`replace_file` succeeds despite a temporary file left by a crash."""
         path = f"{self.root}/a"
         self.write("a.tmp", b"garbage of a crash, and long")
         replace_file(self.disk, path, b"one")
@@ -204,7 +204,7 @@ class DiskContract(SynchronousTestCase):
 
 
 class RealDiskTests(DiskContract):
-    """The file system of the machine."""
+    """Contract tests on the real file system."""
 
     def setUp(self) -> None:
         self.disk = RealDisk()
@@ -212,7 +212,7 @@ class RealDiskTests(DiskContract):
         self.disk.make_folders(self.root)
 
     def test_private(self) -> None:
-        """A database is for its own user alone, also where its folder is not."""
+        """Database files are accessible only to their owner, regardless of the folder's mode."""
         self.addCleanup(os.umask, os.umask(0o022))
         sqlite3.connect(f"{self.root}/old").close()  # as the first release made them
         for name in ("new", "old"):
@@ -222,8 +222,8 @@ class RealDiskTests(DiskContract):
                 files = Path(self.root).glob(f"{name}*")
                 self.assertEqual({file.stat().st_mode & 0o777 for file in files}, {0o600})
 
-    def test_nobody_waited(self) -> None:
-        """A file that nobody has any more is closed."""
+    def test_unreferenced_file_is_closed(self) -> None:
+        """A file is closed when its last reference is dropped."""
         self.write("a", b"1")
         file = self.disk.open(f"{self.root}/a")
         fd = file.fileno()  # type: ignore[attr-defined]  # the real one's
@@ -232,7 +232,7 @@ class RealDiskTests(DiskContract):
         self.assertRaises(OSError, os.fstat, fd)
 
     def test_short_writes(self) -> None:
-        """What the system wrote only in part is gone on with."""
+        """A short write is continued until all data is written."""
         real = os.pwritev
 
         def short(fd: int, views: list[memoryview], offset: int, flags: int) -> int:
@@ -244,7 +244,7 @@ class RealDiskTests(DiskContract):
             self.assertEqual(file.pread(100, 0), b"\0abcdefghijklmn")
 
     def test_no_synced_writes(self) -> None:
-        """Where the system cannot write and sync by one call there are two."""
+        """If the kernel does not support synced writes, a write and an fdatasync are used."""
         real = os.pwritev
 
         def refuse(fd: int, views: list[memoryview], offset: int, flags: int) -> int:
@@ -262,7 +262,7 @@ class RealDiskTests(DiskContract):
             self.assertEqual(file.pread(100, 0), b"abc")
 
     def test_short_reads(self) -> None:
-        """What the system read only in part is gone on with."""
+        """A short read is continued until all data is read."""
         real = os.pread
         path = self.write("a", b"abcdefgh")
         with (
@@ -276,7 +276,7 @@ class RealDiskTests(DiskContract):
 
 
 class SimulatedDiskTests(DiskContract):
-    """The twin in memory."""
+    """Contract tests on the simulated disk."""
 
     def setUp(self) -> None:
         self.disk = SimulatedDisk(random.Random(1))
@@ -284,11 +284,11 @@ class SimulatedDiskTests(DiskContract):
         self.disk.make_folders(self.root)
 
 
-del DiskContract  # so that trial runs it only where there is a disk
+del DiskContract  # so that trial runs only the subclasses that have a disk
 
 
 class GridErrorsTests(SynchronousTestCase):
-    """What an OSError becomes."""
+    """Tests for converting OSError to FileGrid errors."""
 
     def test_mapping(self) -> None:
         """A full disk is NoSpace, every other failure DiskFailed; each names its subject."""
@@ -304,8 +304,8 @@ class GridErrorsTests(SynchronousTestCase):
             self.assertIn(words, str(caught.exception))
             self.assertIn("/the/path", str(caught.exception))
 
-    def test_ours_pass(self) -> None:
-        """Errors of the grid pass as they are."""
+    def test_grid_errors_pass_through(self) -> None:
+        """FileGrid errors are re-raised unchanged."""
         for error in (NoSpace("x"), NoSuchChunk("x")):
             with self.assertRaises(type(error)) as caught, grid_errors("/the/path"):
                 raise error

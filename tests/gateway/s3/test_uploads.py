@@ -1,4 +1,4 @@
-"""Objects that come in parts."""
+"""Tests for multipart uploads."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ class Uploads(S3Case):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(complete_upload, "MIN_PART_BYTES", PART)  # so that the tests are short
+        self.patch(complete_upload, "MIN_PART_BYTES", PART)  # keeps the tests fast
 
     def begin_upload(self, key: str, **headers: str) -> str:
         got = self.ask("POST", f"/photos/{key}", [("uploads", "")], headers)
@@ -44,8 +44,11 @@ class Uploads(S3Case):
         return self.ask("POST", f"/photos/{key}", [("uploadId", upload)], {}, body)
 
     def test_whole(self) -> None:
-        """Parts in any order become one object with the ETag that clients compute, and without
-        moving a byte; nothing of them stays. Whoever asks twice is told the same."""
+        """Parts sent in any order form one object with the standard multipart ETag, without
+        copying.
+
+        Completion is idempotent and leaves no parts behind.
+        """
         data = [content(PART, 1), content(PART, 2), content(777, 3)]
         upload = self.begin_upload("deep/big", **{"content-type": "video/mp4", "x-amz-meta-a": "1"})
         etags = {
@@ -74,14 +77,14 @@ class Uploads(S3Case):
         self.assertEqual(names, ["deep"])
 
     def test_many_parts(self) -> None:
-        """An upload is completed without a look at each of its parts, up to 10,000."""
+        """Completion does not stat each part, since an upload can have 10,000."""
         upload = self.begin_upload("many")
         etags = [(number, self.send_part("many", upload, number, b"x" * PART)) for number in (1, 2)]
         self.patch(Concatenation, "_stat_file", None)
         self.assertEqual(self.complete("many", upload, etags).status, 200)
 
     def test_uneven(self) -> None:
-        """Parts of any length make the right object, too."""
+        """Parts that are not aligned to the chunk size also form the correct object."""
         data = [content(PART + 5, 1), content(2 * PART, 2), content(3, 3)]
         upload = self.begin_upload("odd")
         etags = [(at, self.send_part("odd", upload, at, one)) for at, one in enumerate(data, 1)]
@@ -132,7 +135,9 @@ class Uploads(S3Case):
         self.assertEqual([one.name for one in found], [*old[2:], new])
 
     def test_slow(self) -> None:
-        """What takes long is answered all the same, with blanks at first."""
+        """A slow completion sends keepalive whitespace, and then the result or error with status
+        200.
+        """
         self.patch(long_requests, "KEEPALIVE_SECONDS", 0.0001)
         upload = self.begin_upload("slow")
         etag = self.send_part("slow", upload, 1, b"data")
@@ -144,7 +149,7 @@ class Uploads(S3Case):
         self.assertEqual((got.status, got.code), (200, "InvalidPart"))
 
     def test_refused(self) -> None:
-        """Parts that are missing, others, too short or in no order make no object."""
+        """Completion is rejected if parts are missing, mismatched, too small or out of order."""
         upload = self.begin_upload("k")
         first = self.send_part("k", upload, 1, b"short")
         second = self.send_part("k", upload, 2, b"end")
@@ -161,7 +166,7 @@ class Uploads(S3Case):
         self.assertEqual(self.ask("PUT", "/photos/k", query, {}, b"1").code, "InvalidArgument")
 
     def test_given_up(self) -> None:
-        """Nothing is left of an upload that was given up, and nothing can be added to it."""
+        """An aborted upload leaves nothing behind and accepts no more parts."""
         upload = self.begin_upload("k")
         self.send_part("k", upload, 1, b"1")
         query = [("uploadId", upload)]
@@ -179,7 +184,7 @@ class Uploads(S3Case):
         self.assertEqual(self.run_(self.client.list_page("/photos"))[0], [])
 
     def test_listed_in_pages(self) -> None:
-        """Pages of any length add up to all uploads, and each group is told once."""
+        """Pages of any size list every upload, and each common prefix once."""
         for key in ("a", "b/1", "b/2", "b/2", "c"):
             self.begin_upload(key)
         for delimiter, expected in (("", ["a", "b/1", "b/2", "b/2", "c"]), ("/", ["a", "b/", "c"])):
@@ -201,7 +206,7 @@ class Uploads(S3Case):
                 self.assertEqual(found, expected, (delimiter, size))
 
     def test_bucket_in_use(self) -> None:
-        """A bucket that is refused to be deleted keeps its uploads, too."""
+        """A rejected bucket deletion leaves the bucket's uploads intact."""
         self.store("stays")
         upload = self.begin_upload("k")
         etag = self.send_part("k", upload, 1, b"1")
@@ -209,7 +214,7 @@ class Uploads(S3Case):
         self.assertEqual(self.complete("k", upload, [(1, etag)]).status, 200)
 
     def test_forgotten(self) -> None:
-        """An upload that is never completed is given back after its time."""
+        """An upload that is never completed is deleted when it expires."""
         self.patch(upload_expiry, "KEEP_SECONDS", 30.0)
         self.patch(upload_expiry, "SCAN_SECONDS", 5.0)
         old = self.begin_upload("old")
@@ -232,7 +237,7 @@ class Uploads(S3Case):
         return number, got.text("ETag")
 
     def test_copied_parts(self) -> None:
-        """Parts may be copies of what is there or of a range of it, also where that goes."""
+        """Parts copied from an object or a range of it survive replacement of the source."""
         data = content(2 * PART + 9)
         self.store("source", data)
         upload = self.begin_upload("k")
@@ -246,7 +251,7 @@ class Uploads(S3Case):
         self.assertEqual(self.ask("GET", "/photos/k").body, data + data[5 : PART + 21])
 
     def test_copied_in_ranges(self) -> None:
-        """A large object that is copied range by range shares its chunks all the same."""
+        """An object copied range by range still shares its chunks with the source."""
         data = content(3 * PART + 9)
         self.store("source", data)
         stored = self.all_stored()
@@ -260,7 +265,7 @@ class Uploads(S3Case):
         self.assertEqual((got.body, got.headers["x-amz-meta-a"]), (data, "1"))
 
     def test_chunks_of_parts(self) -> None:
-        """Long parts are cut into chunks that are alike, where their length allows."""
+        """Large parts are split into equal chunks if their length allows it."""
         mib = 1024 * 1024
         self.assertIsNone(even_chunk_bytes(8 * mib))
         self.assertEqual(even_chunk_bytes(100 * mib), 50 * mib)
