@@ -8,7 +8,7 @@ ERRORS_INVARIANT = "a correct request fails only where the grid cannot serve it"
 AVAILABILITY_INVARIANT = "while a majority of the heads is well, clients see a pause and no error"
 POLICY_INVARIANT = "quotas, policies and the trash hold for what is in a folder"
 
-PERMISSIONS_INVARIANT = "everybody does what he has the right to, and nobody anything else"
+PERMISSIONS_INVARIANT = "clients can do exactly what their permissions allow"
 
 
 class InvariantViolation(AssertionError):

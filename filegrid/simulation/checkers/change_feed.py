@@ -29,7 +29,7 @@ RETRYABLE_ERRORS = (Unavailable, UnsupportedVersion)
 class ChangeFeedChecker(Checker):
     """Invariant: a watcher receives every change exactly once and in order, across failovers."""
 
-    promise = "whoever watches is told of each change once it is made, in order, and of each once"
+    promise = "the change feed delivers every committed change exactly once and in order"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

@@ -13,7 +13,7 @@ class FullRedundancyChecker(Checker):
     The replicas must span at least two racks if the grid has two.
     """
 
-    promise = "the grid comes back to full redundancy, and gives back all other space"
+    promise = "the grid returns to full redundancy and reclaims all unused space"
 
     async def finish(self) -> None:
         await self.world.wait_until("the leader reports too few replicas", self._is_counted_whole)

@@ -20,7 +20,7 @@ class IsolatedLeaderChecker(Checker):
     The new leader must then keep the leadership.
     """
 
-    promise = "a head that hears no chunk server leads only where no other hears more"
+    promise = "a leader that reaches no chunk server yields to a head that reaches more"
 
     async def finish(self) -> None:
         world, grid = self.world, self.world.grid

@@ -31,7 +31,7 @@ class LeaderLivenessChecker(Checker):
     clients can reach such a majority, because their requests must be served.
     """
 
-    promise = "where a majority of the heads is well, one of them soon leads"
+    promise = "a healthy majority of the heads soon has a leader"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

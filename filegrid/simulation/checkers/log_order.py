@@ -13,7 +13,7 @@ class LogOrderChecker(Checker):
     This holds across files, clients and leaders.
     """
 
-    promise = "the log has all changes in the order in which clients made them"
+    promise = "the log orders changes as the clients made them"
 
     async def finish(self) -> None:
         under_way: list[tuple[float, int]] = []

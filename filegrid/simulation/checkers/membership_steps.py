@@ -24,7 +24,7 @@ class MembershipStepsChecker(Checker):
     lead to two leaders or two histories.
     """
 
-    promise = "the heads that vote change one at a time, each change committed before the next"
+    promise = "voters change one at a time, and each change commits before the next"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

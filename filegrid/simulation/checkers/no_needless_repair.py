@@ -25,7 +25,7 @@ class NoNeedlessRepairChecker(Checker):
     report.
     """
 
-    promise = "a replica that was not reported yet is not missing"
+    promise = "no chunk is re-replicated while one of its holders has not reported yet"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

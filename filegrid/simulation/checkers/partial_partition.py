@@ -25,7 +25,7 @@ class PartialPartitionChecker(Checker):
     off from one server, which must not be marked as faulty for that reason.
     """
 
-    promise = "who cannot reach a chunk server keeps nobody else from it"
+    promise = "a partial partition does not keep other clients from a chunk server"
 
     async def finish(self) -> None:
         grid = self.world.grid

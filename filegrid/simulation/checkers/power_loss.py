@@ -17,7 +17,7 @@ class PowerLossChecker(Checker):
     become the leader.
     """
 
-    promise = "a head that starts again soon has all that is committed"
+    promise = "a restarted head soon has every committed entry"
 
     async def finish(self) -> None:
         world, grid = self.world, self.world.grid

@@ -21,7 +21,7 @@ class ReplicaDurabilityChecker(Checker):
     replicas, no repair, move or garbage collection leaves it with fewer (R14, R17).
     """
 
-    promise = "an acknowledged file keeps its replicas, and the collector takes none that it needs"
+    promise = "an acknowledged file keeps its replicas, and garbage collection removes none of them"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

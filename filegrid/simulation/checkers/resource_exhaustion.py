@@ -19,7 +19,7 @@ class ResourceExhaustionChecker(Checker):
     (R22).
     """
 
-    promise = "a node without descriptors or room goes on once it has some"
+    promise = "a node recovers after running out of file descriptors or disk space"
 
     def probe(self) -> None:
         for machine in self.world.grid.machines:

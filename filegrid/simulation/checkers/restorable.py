@@ -34,7 +34,7 @@ class RestorableChecker(Checker):
     data exists nowhere else.
     """
 
-    promise = "a grid can be restored from one head, also where its log is damaged"
+    promise = "a grid can be restored from one head, even if its log is damaged"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

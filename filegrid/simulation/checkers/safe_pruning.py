@@ -28,7 +28,7 @@ class SafePruningChecker(Checker):
     replica on a dead or draining server.
     """
 
-    promise = "a surplus replica goes only where those that stay are good"
+    promise = "a surplus replica is removed only if enough good replicas remain"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

@@ -16,7 +16,7 @@ isolation.
 class StableLeadershipChecker(Checker):
     """Invariant: a follower that returns from a partition does not depose the leader (R6)."""
 
-    promise = "a head that was cut off disturbs nobody"
+    promise = "a head that returns from a partition does not disturb the leader"
 
     async def finish(self) -> None:
         world, network = self.world, self.world.grid.network

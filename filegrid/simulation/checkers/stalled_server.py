@@ -26,7 +26,7 @@ class StalledServerChecker(Checker):
     This drill runs last, because it leaves the server isolated.
     """
 
-    promise = "a stalled chunk server keeps nobody waiting"
+    promise = "a stalled chunk server does not block clients"
 
     async def finish(self) -> None:
         grid = self.world.grid

@@ -8,7 +8,7 @@ from filegrid.simulation.checkers.checker import Checker
 class StateAgreementChecker(Checker):
     """Invariant: heads that have applied the same log have the same state (R9)."""
 
-    promise = "all heads come to the same state by the same log"
+    promise = "all heads reach the same state from the same log"
 
     async def finish(self) -> None:
         await self.world.wait_until("the heads have not applied the same log", self._caught_up)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 class UnhandledErrorsChecker(Checker):
     """Invariant: no node logs an internal failure, and no Deferred drops an error."""
 
-    promise = "nothing is swallowed: no error is unexpected"
+    promise = "no unexpected error is raised or logged"
 
     def __init__(self, world: World, participants: Participants) -> None:
         super().__init__(world, participants)

@@ -144,7 +144,7 @@ class ServersFail(GridCase):
         hurried = self.new_client("client-2", timeout_seconds=5)
         with self.assertRaises(Unavailable) as raised:
             self.run_(hurried.write_bytes("/g", b"y"))
-        self.assertIn("2 are needed", str(raised.exception))
+        self.assertIn("2 required", str(raised.exception))
         self.assertEqual(self.run_(hurried.read_bytes("/f")), b"x")
         self.run_(hurried.close())
 
@@ -259,7 +259,7 @@ class OthersAreDown(GridCase):
         for _ in range(2):
             with self.assertRaises(Unavailable) as raised:
                 self.run_(hasty.read_bytes("/f"))
-            self.assertIn("chunk-3: it is down", str(raised.exception))
+            self.assertIn("chunk-3: the server is down", str(raised.exception))
         self.grid.wait(self.grid.machine("chunk-3").start())
         self.assertEqual(self.run_(hasty.read_bytes("/f")), data)
         self.run_(hasty.close())
