@@ -49,7 +49,7 @@ class Resending(SynchronousTestCase):
         network.cut("near", "far")
         speaker.transport.write(b"a word")
         clock.advance(8.0)
-        network.mend("near", "far")
+        network.reconnect("near", "far")
         mended_at = clock.seconds()
         while not listener.heard:
             self.assertLess(clock.seconds(), mended_at + 2 * MAX_RESEND_SECONDS)

@@ -42,4 +42,4 @@ class IsolatedLeaderChecker(Checker):
         if grid.leader() is not leader:
             raise self.broken("leadership alternates between two heads")
         for server in grid.chunk_servers:
-            grid.network.mend(old.name, server.name)
+            grid.network.reconnect(old.name, server.name)

@@ -53,7 +53,7 @@ class PartialPartitionChecker(Checker):
         if (took := self.world.seconds - begun) > MAX_SECONDS:
             raise self.broken(f"writing a file took {took:.1f} s")
         for here, there in ways:
-            network.mend(here, there, both_ways=False)
+            network.reconnect(here, there, both_ways=False)
 
     async def _from_client(self, client: GridClient, data: bytes) -> None:
         network = self.world.grid.network
@@ -68,4 +68,4 @@ class PartialPartitionChecker(Checker):
                 continue
             if one.name == server and "neighbour" in one.reason:
                 raise self.broken(f"{server} is {one.state}: {one.reason}")
-        network.mend("neighbour", server)
+        network.reconnect("neighbour", server)

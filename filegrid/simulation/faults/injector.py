@@ -87,7 +87,7 @@ class FaultInjector:
         for here in network.host_names:
             for there in network.host_names:
                 if here != there:
-                    network.mend(here, there, both_ways=False)
+                    network.reconnect(here, there, both_ways=False)
                     conditions = network.conditions(here, there)
                     conditions.latency_seconds, conditions.jitter_seconds = LATENCY_SECONDS, 0.0
                     conditions.splits = False
@@ -238,7 +238,9 @@ class FaultInjector:
 
     def _set_cut(self, ways: Sequence[tuple[str, str]], cut: bool) -> None:
         change = (
-            self._grid.network.cut if cut and self.control.may_inject() else self._grid.network.mend
+            self._grid.network.cut
+            if cut and self.control.may_inject()
+            else self._grid.network.reconnect
         )
         for here, there in ways:
             change(here, there)
@@ -306,7 +308,7 @@ class FaultInjector:
         def recover() -> None:
             self._world.note(f"mend strike {strike.number}")
             for here, there in ways:
-                self._grid.network.mend(here, there, both_ways=both)
+                self._grid.network.reconnect(here, there, both_ways=both)
 
         self.control.later(strike, recover)
 

@@ -58,7 +58,7 @@ class SimulatedNetwork:
         """Cut a link. Its connections stay open but stall."""
         self._set_cut(source, target, both_ways, cut=True)
 
-    def mend(self, source: str, target: str, *, both_ways: bool = True) -> None:
+    def reconnect(self, source: str, target: str, *, both_ways: bool = True) -> None:
         """Restore a link, and deliver the data that was stalled."""
         self._set_cut(source, target, both_ways, cut=False)
 
@@ -80,7 +80,7 @@ class SimulatedNetwork:
     def rejoin(self, host: str) -> None:
         for other in self._hosts:
             if other != host:
-                self.mend(host, other)
+                self.reconnect(host, other)
 
     def crash(self, host: str, *, power: bool = True) -> None:
         """End a host's process. Its ports are closed and its peers receive a reset.

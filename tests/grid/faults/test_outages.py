@@ -179,7 +179,7 @@ class HeadFails(GridCase):
             self.grid.advance(0.0003)  # the request is in flight, applied or answered
             self.grid.network.cut("head-1", "client-1", both_ways=False)
             self.grid.advance(6)
-            self.grid.network.mend("head-1", "client-1", both_ways=False)
+            self.grid.network.reconnect("head-1", "client-1", both_ways=False)
             self.grid.wait(renaming)
 
     def test_unreachable(self) -> None:

@@ -89,7 +89,7 @@ class Asleep(GridCase):
         self.grid.network.pause("client-1")
         self.grid.advance(100)
         for head in self.grid.heads:
-            self.grid.network.mend("client-1", head.name)
+            self.grid.network.reconnect("client-1", head.name)
         self.clock.resume()
         self.grid.network.resume("client-1")
         self.assertTrue(self.grid.wait(asked, seconds=20).is_folder)

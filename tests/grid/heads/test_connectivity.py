@@ -46,7 +46,7 @@ class Hearing(HeadsCase):
         self.assertEqual([one.role for one in status.heads if one.name == machine.name], ["down"])
         self.assertIn("0 of 5 chunk servers have joined it", "".join(status.because))
         for server in self.grid.chunk_servers:
-            self.grid.network.mend(machine.name, server.name)
+            self.grid.network.reconnect(machine.name, server.name)
         self.until(lambda: self.status().condition == "green", 20)
         self.assertEqual(len([one for one in self.node(machine)._roster if one.link]), 5)
 
@@ -77,7 +77,7 @@ class Hearing(HeadsCase):
             self.until(lambda old=old: self.grid.leader() not in (None, old), 60)  # type: ignore[misc]
             moves.append(self.grid.clock.seconds() - at)
             for number in range(1, 6):
-                self.grid.network.mend(old.name, f"chunk-{number}")
+                self.grid.network.reconnect(old.name, f"chunk-{number}")
             self.grid.advance(1)
         self.assertLess(moves[0], MAX_SECONDS)
         self.assertGreater(moves[-1], MAX_HOLD_SECONDS)

@@ -126,7 +126,7 @@ class Useless(HealthCase):
         self.assertEqual({verdict.node for verdict in self.all_verdicts()}, {old.name})
         self.assertNotEqual(self.grid.leader(), old)
         for machine in self.grid.heads:
-            self.mend(machine)
+            self.reconnect(machine)
         self.grid.wait(writing)
 
     def deafen(self, machine: Machine) -> None:
@@ -136,7 +136,7 @@ class Useless(HealthCase):
         methods.pop("append_entries")
         machine.node.methods = methods
 
-    def mend(self, machine: Machine) -> None:
+    def reconnect(self, machine: Machine) -> None:
         node = machine.node
         assert isinstance(node, Head)
         node.methods = node._methods()
@@ -163,7 +163,7 @@ class Silent(HealthCase):
                 self.grid.network.cut(machine.name, old.name)
             self.grid.advance(0.3)
             for machine in self.grid.health_nodes:
-                self.grid.network.mend(machine.name, old.name)
+                self.grid.network.reconnect(machine.name, old.name)
             self.grid.advance(0.7)
         self.assertEqual((self.leader(), self.all_verdicts()), (old, []))
 
@@ -220,7 +220,7 @@ class Damping(HealthCase):
             leader = self.grid.leader()
             for machine in self.grid.health_nodes:
                 for head in self.grid.heads:
-                    self.grid.network.mend(machine.name, head.name)
+                    self.grid.network.reconnect(machine.name, head.name)
                     if head is leader:
                         self.grid.network.cut(machine.name, head.name)
             self.grid.advance(0.5)

@@ -194,7 +194,7 @@ class CatchingUp(CatchingUpCase):
         for number in range(120):
             self.put(f"/f{number}", b"x")
         for other in self.grid.heads:
-            self.grid.network.mend(lagging.name, other.name)
+            self.grid.network.reconnect(lagging.name, other.name)
         self.grid.advance(5)
         self.assertGreater(self.log_of(lagging.name)._journal.first_index, 60)
         operator = self.new_client("operator", role=Role.OPERATOR)

@@ -85,8 +85,8 @@ class Gray(GridCase):
         for number in range(12):
             self.put(f"/new{number}", b"x")
             self.assertNotIn(BAD, self.holders(f"/new{number}"))
-        self.grid.network.mend("client-1", BAD)
-        self.grid.network.mend("client-2", BAD)
+        self.grid.network.reconnect("client-1", BAD)
+        self.grid.network.reconnect("client-2", BAD)
         self.grid.advance(90)
         self.assertEqual((self.shown().state, self.shown().reason), ("live", ""))
 
@@ -165,7 +165,7 @@ class Gray(GridCase):
         self.put("/f", content(8 * CHUNK))
         self.cut_clients()
         self.read_until_suspect("/f")
-        self.grid.network.mend("client-1", BAD)
+        self.grid.network.reconnect("client-1", BAD)
         self.put("/six", b"x", replication=6)
         self.assertIn(BAD, self.holders("/six"))
 

@@ -50,7 +50,7 @@ class Silence(test_link.LinkCase):
         self.network.cut("c", "h")
         self.near.abort(Unavailable("enough"))
         self.pass_time(1)
-        self.network.mend("c", "h")
+        self.network.reconnect("c", "h")
         self.assertEqual(self.service.down, [])
         self.pass_time(NOTICED_SECONDS)
         self.assertEqual(len(self.service.down), 1)
