@@ -36,7 +36,7 @@ class FenceTests(SynchronousTestCase):
         self.fence.store()
         return admitted
 
-    def test_only_upwards(self) -> None:
+    def test_rejects_lower_epochs(self) -> None:
         """A higher epoch must be stored, an equal one is accepted, and a lower one is rejected."""
         self.assertTrue(self.obey(1, 5))
         self.assertFalse(self.fence.admit(1, Epoch(5)))

@@ -166,7 +166,7 @@ class _SlowDisk(RealDisk):
 class GroupTests(SynchronousTestCase):
     """Tests for group commit."""
 
-    def test_shared(self) -> None:
+    def test_writes_share_one_sync(self) -> None:
         """Writes that arrive during a sync form the next group and share one sync."""
         disk = _SlowDisk()
         store, _ = open_store(disk, str(Path(self.mktemp()).absolute()))
@@ -644,7 +644,7 @@ class CompactionTests(SegmentCase):
                 more, _ = self.store.compact(ALL)
                 self.assertGreaterEqual(min(least), before // 2 - HEADER_BYTES)
 
-    def test_nothing_is_free(self) -> None:
+    def test_no_free_space(self) -> None:
         """On a full disk, compaction truncates segments first and then reclaims the rest."""
         kept, removed = self.nearly_full(0, 255)
         for _ in range(10):
@@ -680,7 +680,7 @@ class CompactionTests(SegmentCase):
                 self.assertEqual(reader.pread(10, 7), content(3000)[7:17])
                 self.assertEqual(len(reader.block_digests()), 32)
 
-    def test_as_a_dictionary(self) -> None:
+    def test_matches_dictionary_model(self) -> None:
         """The store matches a dictionary model under random operations."""
         self.small_segments(20_000)
         for seed in range(8):

@@ -182,7 +182,7 @@ class FaultTests(SynchronousTestCase):
         self.store.tidy()
         self.assertEqual(self.store.ids(), [damaged.id])
 
-    def test_swept(self) -> None:
+    def test_leftover_temporary_files(self) -> None:
         """`tidy` removes leftover temporary files, but not those being written."""
         going = self.store.begin(chunk_id(1), ORIGIN, 3)
         staying = self.store.begin(chunk_id(2), ORIGIN, 3)

@@ -30,7 +30,7 @@ class PaceTests(SynchronousTestCase):
             self.clock.advance(pace.spend(64 * 1024, critical=critical, nearby=nearby))
         return self.clock.seconds() - begun
 
-    def test_even(self) -> None:
+    def test_no_bursts(self) -> None:
         """Idle time does not allow a burst above the rate limit."""
         pace = RepairThrottle(self.runtime, self.meter, 4)
         for _ in range(3):

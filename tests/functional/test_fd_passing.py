@@ -50,7 +50,7 @@ class LendingTests(TestCase):
             await self.lending.stop()
         self.assertNotIn("\0", "".join(map(formatEvent, events)))
 
-    async def test_once(self) -> None:
+    async def test_token_is_single_use(self) -> None:
         """A token works only once, and a guessed token never works."""
         where, token = self.lend()
         (await self.borrow(where, token)).close()

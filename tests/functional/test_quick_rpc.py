@@ -93,8 +93,8 @@ class QuestionTests(HeadCase):
         def point(request: object) -> None:
             raise NotLeader("another head leads", leader=str(leader))
 
-        other, nobody = await self.listen(point), Address("127.0.0.1", 1)
-        for heads in ([leader], [other], [nobody, leader], [nobody, other]):
+        other, down = await self.listen(point), Address("127.0.0.1", 1)
+        for heads in ([leader], [other], [down, leader], [down, other]):
             self.assertEqual((await self.ask(*heads)).size, 7)
 
     async def test_remembered_head(self) -> None:

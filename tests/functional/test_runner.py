@@ -146,7 +146,7 @@ class ReactorThreadTests(SynchronousTestCase):
         self.assertIn("after a fork", printed)
         self.assertEqual(printed.splitlines()[1:], ["5", "5"])
 
-    def test_own_thread(self) -> None:
+    def test_call_from_reactor_thread(self) -> None:
         """A blocking call from the reactor thread raises an error instead of deadlocking."""
         printed = self.printed("""
             async def work():
@@ -185,7 +185,7 @@ class ReactorThreadTests(SynchronousTestCase):
         """)
         self.assertEqual(printed, "cancelled\ninterrupted\n" * 2)
 
-    def test_quiet(self) -> None:
+    def test_stderr_stays_clean(self) -> None:
         """Background failures and Twisted's log stay off stderr; the program's warnings still
         appear.
         """

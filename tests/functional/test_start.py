@@ -109,7 +109,7 @@ class TwistdTests(Twistd):
         self.assertEqual(code, 1)
         self.assertTrue(said.startswith(f"filegrid-head: {self.folder}/data.foreign: is of"), said)
 
-    def test_late(self) -> None:
+    def test_failure_after_reactor_starts(self) -> None:
         """A startup failure after the reactor starts shuts twistd down cleanly with exit code 1."""
         code, said = self.twistd("-n", "--logfile", "log", fault="late")
         self.assertEqual((code, said), (1, "filegrid-head: disk: hangs\n"))
@@ -169,7 +169,7 @@ class PidFileTests(Twistd):
 class PortTests(SynchronousTestCase):
     """Tests for `check_port`."""
 
-    def test_taken(self) -> None:
+    def test_port_in_use(self) -> None:
         """A port in use raises an error that includes its address; a free port does not."""
         with socket.create_server(("127.0.0.1", 0)) as server:
             taken = Address("127.0.0.1", server.getsockname()[1])

@@ -114,7 +114,7 @@ class Exchanges(ConnectionCase):
         self.assertIn(b"Connection: close\r\n", self.wire.take())
         self.assertTrue(self.wire.closed)
 
-    def test_body_not_wanted(self) -> None:
+    def test_unread_body(self) -> None:
         """A short unread body is discarded, and a long one closes the connection."""
         self.wire.send(ask("PUT", "/", "Content-Length: 5") + b"abc")
         self.answers[0].callback(Answer())
@@ -216,7 +216,7 @@ class Streams(ConnectionCase):
         self.assertEqual(self.wire.take().partition(b"\r\n\r\n")[2], b"0123456789" * 3)
         self.assertFalse(self.wire.closed)
 
-    def test_old_client(self) -> None:
+    def test_http_1_0_client(self) -> None:
         """For an HTTP/1.0 client, closing the connection marks the end of the response."""
         self.wire.send(b"GET / HTTP/1.0\r\n\r\n")
         self.assertTrue(self.wire.take().endswith(b"\r\n\r\n" + b"0123456789" * 3))
@@ -239,7 +239,7 @@ class Streams(ConnectionCase):
         self.clock.advance(connection.SEND_SECONDS)
         self.assertTrue(self.wire.aborted and self.closed)
 
-    def test_broken_off(self) -> None:
+    def test_failure_midway(self) -> None:
         """A response that fails midway aborts the connection, so that it never looks complete."""
         self.error = NoSuchPath("gone", "/a")
         self.wire.send(ask())

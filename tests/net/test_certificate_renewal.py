@@ -67,7 +67,7 @@ class Renewing(SynchronousTestCase):
         for _ in range(round(days * DAY / STEP_SECONDS)):
             self.clock.advance(STEP_SECONDS)
 
-    def test_in_time(self) -> None:
+    def test_renews_at_two_thirds_of_lifetime(self) -> None:
         """Each certificate is replaced and reloaded after two thirds of its lifetime."""
         self.begin(days=30)
         self.pass_days(19)
@@ -106,7 +106,7 @@ class Renewing(SynchronousTestCase):
         self.assertEqual(len([one for one in logs if one["log_namespace"].endswith("renewal")]), 1)
         self.assertEqual(self.file.read_bytes(), before)
 
-    def test_head_ahead(self) -> None:
+    def test_head_clock_ahead(self) -> None:
         """A certificate that is not yet valid does not replace a valid one."""
         self.ahead = timedelta(days=3)
         self.begin(days=30)

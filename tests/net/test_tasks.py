@@ -16,7 +16,7 @@ class Shielded(unittest.SynchronousTestCase):
         self.found = await step
         return self.found
 
-    def test_waited_for(self) -> None:
+    def test_outcome_reaches_caller(self) -> None:
         """The caller receives the result or the error."""
         step: Deferred[int] = Deferred()
         waiting = shielded(self.work(step))
@@ -67,7 +67,7 @@ class Claimed(unittest.SynchronousTestCase):
 
 
 class Loops(unittest.SynchronousTestCase):
-    def test_fails_once(self) -> None:
+    def test_continues_after_failure(self) -> None:
         """A failed tick is logged, and the loop continues."""
         clock, turns = Clock(), []
 
@@ -89,7 +89,7 @@ class Loops(unittest.SynchronousTestCase):
 
 
 class Begun(unittest.SynchronousTestCase):
-    def test_at_once(self) -> None:
+    def test_completes_synchronously(self) -> None:
         """A coroutine that never blocks completes synchronously, and None is returned."""
         done: list[int] = []
 

@@ -15,8 +15,8 @@ class Silence(SynchronousTestCase):
         before those upstream.
         """
         for servers in range(2, 12):
-            for patience in (1.0, 10.0, 30.0, 600.0):
-                waits = [patience]
+            for timeout in (1.0, 10.0, 30.0, 600.0):
+                waits = [timeout]
                 for behind in reversed(range(servers - 1)):
                     waits.append(max_silence_seconds(behind, waits[-1]))
                 self.assertTrue(all(after < 0.95 * one for one, after in pairwise(waits)), waits)

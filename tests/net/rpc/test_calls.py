@@ -39,7 +39,7 @@ class LaterEcho(Echo):
 
 
 class Answers(SynchronousTestCase):
-    def test_marked(self) -> None:
+    def test_decorated_methods_are_registered(self) -> None:
         """A decorated method is registered under each request's field name, with its roles."""
         self.assertEqual(answered_by(Echo), {"stat": CLIENTS, "list": CLIENTS})
         methods = methods_of(Echo())
@@ -51,7 +51,7 @@ class Answers(SynchronousTestCase):
         self.assertEqual(answered_by(LaterEcho), answered_by(Echo))
         self.assertEqual(methods_of(later)["stat"].handle, later.look)
 
-    def test_all(self) -> None:
+    def test_every_request_is_handled(self) -> None:
         """Every request in the protocol is handled by some node."""
         parts = (*HEAD, *CHUNK_SERVER, HealthNode, HeadLinks)
         answered = {name for part in parts for name in answered_by(part)}

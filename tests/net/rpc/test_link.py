@@ -308,7 +308,7 @@ class Calls(LinkCase):
             self.successResultOf(found)
         self.failureResultOf(asked, DeadlineExceeded)
 
-    def test_asks_and_never_reads(self) -> None:
+    def test_peer_that_reads_no_responses(self) -> None:
         """A peer that sends requests but reads no responses is dropped at MAX_UNREAD_BYTES."""
         self.patch(link, "MAX_UNREAD_BYTES", 1_000_000)
         listing = head_pb2.Listing(nodes=[values_pb2.Node(path="x" * 1000)] * 100)
@@ -374,7 +374,7 @@ class BareLink(BareCase):
         self.link.connectionLost(Failure(ConnectionLost()))
         self.failureResultOf(self.up, Unavailable)
 
-    def test_at_once(self) -> None:
+    def test_call_is_buffered_unless_at_once(self) -> None:
         """A call is buffered until the end of the reactor iteration unless `at_once` is set."""
         first = self.link.open(head_pb2.Stat(path="/1"), timeout_seconds=1)
         self.assertFalse(self.frames()[-1].HasField("call"))

@@ -347,7 +347,7 @@ class RefusedClientTests(Case):
         self.assertTrue(client.lost.check(NotPermitted))
         self.assertIn("rejected our certificate", str(client.lost.value))
 
-    def test_nameless(self) -> None:
+    def test_certificate_without_role(self) -> None:
         """A certificate from our authority is rejected if it names no role."""
         self.assert_refused(self.foreigner(nameless()), "does not name a role")
 
@@ -373,7 +373,7 @@ class RefusedClientTests(Case):
         self.assert_refused(reasons(events), "client alice: heads only")
         self.assertTrue(near.aborted or near.closing)
 
-    def test_hung_up(self) -> None:
+    def test_peer_disconnects(self) -> None:
         """A peer that disconnects before sending anything is logged and leaves no timer."""
         with capturedLogs() as events:
             near, far = join(Protocol(), self.accept())
@@ -410,7 +410,7 @@ class RefusedClientTests(Case):
         self.assertIsNone(served.lost)
         self.assert_refused(reasons(events), "did not finish within 10 s")
 
-    def test_too_many(self) -> None:
+    def test_pending_handshake_limit(self) -> None:
         """Pending handshakes are limited per host and in total, and a closed one frees its slot."""
         waiting = [join(Protocol(), self.accept()) for _ in range(MAX_HANDSHAKES_PER_HOST)]
         with capturedLogs() as events:

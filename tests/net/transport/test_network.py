@@ -54,7 +54,7 @@ class ListenTests(SynchronousTestCase):
         """The error for a port in use names the port and suggests a fix."""
         self.assertIn("port 7000 is already in use; ", self.refusal(errno.EADDRINUSE))
 
-    def test_not_allowed(self) -> None:
+    def test_privileged_port(self) -> None:
         """The error for a privileged port states that it requires root."""
         self.assertIn("port 7000 requires root", self.refusal(errno.EACCES))
 
@@ -86,7 +86,7 @@ class ConnectTests(SynchronousTestCase):
     def answer(self, server: IProtocol) -> tuple[Wire, Wire]:
         return join(self.attempt().buildProtocol(IPv4Address("TCP", "10.0.0.1", 7000)), server)
 
-    def test_up(self) -> None:
+    def test_connects(self) -> None:
         """`connect` fires with the connected protocol after mutual authentication."""
         up = self.connect()
         wires = self.answer(accept(self.reactor))
@@ -111,14 +111,14 @@ class ConnectTests(SynchronousTestCase):
         text = str(self.failureResultOf(up, Unavailable).value)
         self.assertEqual(text, "10.0.0.1:7000: connection refused; check that the node is running")
 
-    def test_no_connection(self) -> None:
+    def test_connect_timeout(self) -> None:
         """A connection attempt fails at its timeout."""
         up = self.connect()
         self.reactor.advance(5)
         text = str(self.failureResultOf(up, Unavailable).value)
         self.assertEqual(text, "10.0.0.1:7000: the connection timed out after 5 s")
 
-    def test_no_handshake(self) -> None:
+    def test_handshake_timeout(self) -> None:
         """The connect timeout includes the handshake, and the connection is aborted when it
         expires.
         """
