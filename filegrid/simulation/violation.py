@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 DURABILITY_INVARIANT = "acknowledged changes are never lost"
-INTEGRITY_INVARIANT = "every byte read is of one version that was written"
-ERRORS_INVARIANT = "a correct request fails only where the grid cannot serve it"
-AVAILABILITY_INVARIANT = "while a majority of the heads is well, clients see a pause and no error"
-POLICY_INVARIANT = "quotas, policies and the trash hold for what is in a folder"
+INTEGRITY_INVARIANT = "every byte read belongs to one version that was written"
+ERRORS_INVARIANT = "a correct request fails only if the grid cannot serve it"
+AVAILABILITY_INVARIANT = (
+    "while a majority of the heads is healthy, clients see a pause and no error"
+)
+POLICY_INVARIANT = "quotas, policies and the trash apply to everything in a folder"
 
 PERMISSIONS_INVARIANT = "clients can do exactly what their permissions allow"
 

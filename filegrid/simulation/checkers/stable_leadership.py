@@ -38,5 +38,5 @@ class StableLeadershipChecker(Checker):
     def _leadership(self) -> str:
         leader = self.world.grid.leading()
         if leader is None:
-            return "nobody"
+            return "no leader"
         return f"{leader._identity.name} in epoch {leader._election.leader_epoch}"

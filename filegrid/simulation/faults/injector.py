@@ -179,7 +179,7 @@ class FaultInjector:
             return False
         others = [one.name for one in self._grid.heads if one is not machine]
         self._cut(strike, [(machine.name, other) for other in others], both=True)
-        return self._world.note(f"part {machine.name} from the other heads")
+        return self._world.note(f"partition {machine.name} from the other heads")
 
     def _part_servers(self, strike: ScheduledFault) -> bool:
         """Cut a head off from all chunk servers, or all but one, and leave its other links
@@ -190,7 +190,7 @@ class FaultInjector:
             return False
         servers = [one.name for one in self._grid.chunk_servers][strike.amount < 0.3 :]
         self._cut(strike, [(machine.name, server) for server in servers], both=True)
-        return self._world.note(f"part {machine.name} from {len(servers)} chunk servers")
+        return self._world.note(f"partition {machine.name} from {len(servers)} chunk servers")
 
     def _isolate_rack(self, strike: ScheduledFault) -> bool:
         """Fail a rack's switch, often for long enough that its servers are declared dead."""
@@ -254,7 +254,7 @@ class FaultInjector:
         assert machine is not None
         told = strike.amount < 0.5
         self._grid.network.reset(machine.name, told=told)
-        whom = "" if told else ", and tell nobody else"
+        whom = "" if told else " at its end only"
         return self._world.note(f"reset the connections of {machine.name}{whom}")
 
     def _slow(self, strike: ScheduledFault, machine: Machine) -> bool:
@@ -274,7 +274,7 @@ class FaultInjector:
         self.control.later(
             strike, lambda: self._set_conditions(machine, bytes_per_second=BYTES_PER_SECOND)
         )
-        return self._world.note(f"little passes to {machine.name}")
+        return self._world.note(f"limit the bandwidth of {machine.name}")
 
     def _set_conditions(self, machine: Machine, **values: float) -> None:
         """Set the conditions of all links to and from a machine."""
@@ -289,7 +289,7 @@ class FaultInjector:
                 conditions = self._grid.network.conditions(machine.name, other)
                 conditions.splits = strike.amount < 0.7
                 conditions.jitter_seconds = JITTER_SECONDS if conditions.splits else 0.0
-        return self._world.note("bytes come in pieces")
+        return self._world.note("fragment all traffic")
 
     def _others(self, machine: Machine) -> list[str]:
         names = [one.name for one in self._grid.machines if one is not machine]
@@ -306,7 +306,7 @@ class FaultInjector:
             self._grid.network.cut(here, there, both_ways=both)
 
         def recover() -> None:
-            self._world.note(f"mend strike {strike.number}")
+            self._world.note(f"end fault {strike.number}")
             for here, there in ways:
                 self._grid.network.reconnect(here, there, both_ways=both)
 
