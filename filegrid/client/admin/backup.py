@@ -65,7 +65,7 @@ async def back_up(context: ClientContext, path: Path) -> BackedUp:
                 raise
         finally:
             await context.runtime.threads.run(target.discard)
-    raise AssertionError("the last try returns or raises")
+    raise AssertionError("unreachable: the last attempt must return or raise")
 
 
 async def _open(context: ClientContext, path: Path) -> LocalTarget:
