@@ -93,6 +93,8 @@ class Bully(Voter):
         )
         self._heard_epoch = 0  # the highest epoch in any Stale reply
         self._round = Round(me, 0, now)
+        self._announced_log = log  # the end of its log in its latest pre-vote
+        self._resigned: tuple[Member, int] | None = None  # a leader that left, and its epoch
         self._hold = LeaderLease(timing, now)
 
     # Queries
@@ -149,6 +151,9 @@ class Bully(Voter):
         epoch = max(self.epoch, self._heard_epoch, self.log.epoch) + 1
         closes_at = self._now + self._timing.reply_seconds
         self._round = Round(self.me, epoch, closes_at, insists=insists)
+        self._announced_log = self.log
+        if self._resigned is not None and self._resigned[1] == self.epoch:
+            self._round.missed(self._resigned[0])  # it may be shutting down, so do not wait for it
         self._out += self._to_voters(Election(epoch, self.log, self._priority))
 
     def _consider(self, message: Election) -> None:
@@ -178,12 +183,17 @@ class Bully(Voter):
         """
         if message.epoch != self._round.epoch or self._sender not in self._membership.voters:
             return
-        if not self._round.insists:
+        if self._round.insists:
+            if message.backs:
+                self._round.backed(self._sender)
+                self._run_if_complete()
+        elif self.log > self._announced_log:
+            # The sender compared an outdated rank. If the last leader's final entries have just
+            # been synced on both members, each would otherwise wait for the other.
+            self._stand()
+        else:
             self._become(DEFERRING)
             self._round.closes_at = self._now + self._timing.defer_seconds
-        elif message.backs:
-            self._round.backed(self._sender)
-            self._run_if_complete()
 
     def _insist(self, _: Tick) -> None:
         if self._now >= self._round.closes_at:
@@ -315,6 +325,8 @@ class Bully(Voter):
                     self._stand(insists=True)
             elif message.target is not None:
                 self._rest(self._timing.patience_seconds)
+            else:
+                self._resigned = self._sender, message.epoch
 
     def _claim(self, _: Claim) -> None:
         if self.leader is not None and self._term.priority < self._priority:

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.client.grid import GridClient
 from filegrid.errors import Unavailable
+from filegrid.net.tasks import gather
 from filegrid.simulation.campaign import Campaign
 from filegrid.simulation.faults.scenario import Scenario
 from filegrid.simulation.grid import Machine
@@ -102,10 +103,16 @@ class Failover(SynchronousTestCase):
         """A clean shutdown of the leader hands over with a pause of less than half a second."""
 
         def stop(campaign: Campaign, leader: Machine) -> None:
+            # Time single requests: on a slow network, an actor's operation of many requests can
+            # exceed the bound without any handover.
+            grid = campaign.grid
             leader.stop()
+            begun = grid.clock.seconds()
+            grid.run(gather(one.client.stat("/") for one in campaign.actors))
+            self.assertNotIn(grid.leader(), (None, leader))
+            self.assertLess(grid.clock.seconds() - begun, 0.5)
 
         self.suffer(stop)
-        self.assertLess(self.longest_pause_seconds, 0.5)
 
     def test_one_after_the_other(self) -> None:
         """The grid survives repeated failovers in which each leader is killed and restarted."""
