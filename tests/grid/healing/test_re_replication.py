@@ -9,6 +9,7 @@ from itertools import combinations, cycle
 from unittest import mock
 
 from filegrid.chunk import replicator, throttle
+from filegrid.client.grid import GridClient
 from filegrid.config.settings import RepairSettings
 from filegrid.errors import GridError, NotPermitted
 from filegrid.head.healing.replication_plan import PlannedCopy
@@ -305,19 +306,24 @@ class Yielding(HealingCase):
 
     def heal(self, name: str, *, reading: bool) -> float:
         """Kill a server and later restart it; return the seconds that re-replication took."""
-        paths = cycle([f"/f{number}" for number in range(100)])
+        # A server yields only if clients read from it, so read from the rack that gets the copies.
+        rack = {"chunk-1": "dc1/r1", "chunk-2": "dc1/r2"}[name]
+        runtime, identity = self.grid.client_runtime(f"reader-of-{name}", Role.CLIENT)
+        reader = GridClient(runtime, identity, [*self.grid.head_addresses], rack=rack)
+        paths = cycle([f"/f{number}" for number in range(100) if name not in self.good(number)])
 
         def while_short(is_short: bool) -> float:
             begun = self.grid.clock.seconds()
             while bool(self.status().chunks.under_replicated) is is_short:
                 if reading:
-                    self.read(next(paths))
+                    self.run_(reader.read_bytes(next(paths)))
                 self.grid.advance(0.1)
             return self.grid.clock.seconds() - begun
 
         self.kill(name)
         while_short(False)
         took = while_short(True)
+        self.run_(reader.close())
         self.grid.wait(self.grid.machine(name).start())
         self.grid.advance(5)
         self.until_healthy()
