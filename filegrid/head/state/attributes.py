@@ -34,7 +34,8 @@ def checked(attributes: Attributes, path: str) -> bytes:
         check_metadata(content_type, metadata, path)
     if len(attributes.md5) not in (0, MD5_BYTES):
         raise InvalidRequest(f"an MD5 digest must be {MD5_BYTES} bytes long", path)
-    if UnknownFieldSet(attributes):  # heads of the later release drop these fields too
+    # Heads of later releases also drop fields that the feature level does not include.
+    if UnknownFieldSet(attributes):
         kept = Attributes.FromString(stored)
         kept.DiscardUnknownFields()
         stored = kept.SerializeToString(deterministic=True)

@@ -1,8 +1,9 @@
 """The audit log of recent changes, which `filegrid watch` and `filegrid events --who` read.
 
 Each change is recorded in the transaction that makes it, so every leader has the same gapless
-sequence. Change numbers increase by one. Each lineage starts at a number that no earlier lineage
-can reach, so a watcher that saw changes undone by a restore always detects the gap.
+sequence. Change numbers increase by one. A restore from backup starts a new lineage, whose first
+number no earlier lineage can reach, so a watcher that saw changes undone by the restore always
+detects the gap.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ _AFTER = "SELECT number, change FROM changes WHERE number > ? ORDER BY number LI
 class AuditLog:
     """The writer of the audit log.
 
-    :ivar noted_index: the index of the last log entry that produced a record.
+    :ivar recorded_index: the index of the last log entry that produced an audit record.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
@@ -83,7 +84,7 @@ class AuditLog:
         folder: int = 0,
         **more: Any,
     ) -> None:
-        """Record a change to a file or folder.
+        """Add an audit record for a change to a file or folder.
 
         :param folder: the node's new parent, if it has moved.
         """
@@ -104,7 +105,7 @@ class AuditLog:
             self._pending.append(change)
 
     def write(self) -> None:
-        """Write the buffered records in one batch, which takes half the time of single inserts."""
+        """Insert the buffered audit records in one batch, which is twice as fast as one by one."""
         pending, self._pending = self._pending, []
         if not pending:
             return

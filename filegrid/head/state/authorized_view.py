@@ -102,7 +102,7 @@ class AuthorizedView:
         right = self._known.get(self._permission_node(found), Right.NONE)
         return found if right >= Right.READ else None
 
-    # Paths: these mirror the methods of the unfiltered view, and may raise NotPermitted.
+    # Path queries: these mirror the methods of the unfiltered view, and may raise NotPermitted.
 
     def stat(self, path: str) -> wire.Node:
         if self._sees_all:
@@ -231,7 +231,10 @@ class AuthorizedView:
     # Objects addressed by id
 
     def manifest(self, content_id: bytes, first: int, limit: int) -> tuple[list[Chunk], bool]:
-        """Return a page of a readable manifest, including that of a trashed version."""
+        """Return a page of a file version's chunk list, if the caller may read that version.
+
+        The version may be in the trash.
+        """
         with self._view.moment():
             if not self._sees_all and content_id not in self._authorized_contents:
                 row = self._reads.execute(_NODE_OF, (content_id,)).fetchone()

@@ -1,4 +1,4 @@
-"""Read-only queries on chunks and the contents that reference them."""
+"""Read-only queries on chunks and on the contents (file versions) that reference them."""
 
 from __future__ import annotations
 
@@ -65,11 +65,11 @@ class ChunkRecord(NamedTuple):
 
     chunk: Chunk
     content_id: ContentId
-    """One content that references the chunk; empty if it is unreferenced."""
+    """The id of one file version that references the chunk; empty if none does."""
     position: int
     """The position in the `chunks` table; see :mod:`.extents`."""
     scheme: RedundancyScheme
-    """The strongest scheme of any referencing content; UNREFERENCED if there is none."""
+    """The highest redundancy that any file version requires of the chunk, or UNREFERENCED."""
     released_ms: int | None
     """The log time at which the last reference to the chunk was purged."""
 
@@ -88,11 +88,11 @@ class ChunkView:
 
     @property
     def reads(self) -> sqlite3.Connection:
-        """The read connection, which sees all entries applied so far."""
+        """The read connection to the metadata database, which sees all applied log entries."""
         return self._readers
 
     def moment(self) -> AbstractContextManager[None]:
-        """Return a read transaction, which sees one state while another connection writes."""
+        """Return a read transaction, which gives a consistent snapshot of the metadata database."""
         reads = self.reads
         return nullcontext() if reads.in_transaction else snapshot.moment(reads)
 
@@ -125,13 +125,16 @@ class ChunkView:
         return self._inline.get(content_id)
 
     def unflushed_keys(self, content_id: bytes | None = None) -> list[ChunkKey]:
-        """Return the keys of the unflushed chunks of one content, or of all contents."""
+        """Return the keys of the inline chunks that are not yet on chunk servers.
+
+        :param content_id: the file version to restrict the result to; None for all.
+        """
         if content_id is not None:
             return inline_view.keys_of(self.reads, self._inline, content_id)
         return inline_view.keys(self.reads, self._inline)
 
     def unflushed(self, keys: Sequence[ChunkKey]) -> list[inline_view.UnflushedChunk]:
-        """Return those of the given chunks that are still unflushed."""
+        """Return those of the given inline chunks that are not yet on chunk servers."""
         with self.moment():
             return inline_view.unflushed_chunks(self.reads, self._inline, keys)
 
@@ -165,7 +168,10 @@ class ChunkView:
         return found
 
     def contents_of(self, chunk_id: bytes) -> list[tuple[ContentId, str]]:
-        """Return the contents that reference a chunk, with their paths ("" in the trash)."""
+        """Return the id and path of each file version that references a chunk.
+
+        The path is empty for a version in the trash.
+        """
         with self.moment():
             found = self.reads.execute(_CONTENTS_OF, (chunk_id,)).fetchall()
             names = [names_to(self.reads, node) for _, node in found]
@@ -203,7 +209,7 @@ class ChunkView:
         return [Chunk(id=ChunkId(row[0]), length=row[1], digest=Digest(row[2])) for row in rows]
 
     def count_released(self) -> tuple[int, int]:
-        """Return the number and size of chunks awaiting garbage collection, up to a limit."""
+        """Return the number and size of chunks awaiting garbage collection, up to `MAX_SUMMED`."""
         count, size = self.reads.execute(_RELEASED_SUM, (MAX_SUMMED,)).fetchone()
         return count, int(size)
 

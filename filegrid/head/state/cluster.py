@@ -1,4 +1,4 @@
-"""The log commands that create the grid and change its heads, chunk servers and level."""
+"""The log commands that create the grid and change its heads, chunk servers and feature level."""
 
 from __future__ import annotations
 
@@ -82,7 +82,10 @@ class ClusterCommands:
         return journal.Outcome(count=1)
 
     def set_standing(self, change: journal.SetStanding, entry: journal.Entry) -> journal.Outcome:
-        """Set the drain state of servers. "Drained" is ignored if the drain was cancelled."""
+        """Set whether chunk servers are serving, draining or drained.
+
+        A change to "drained" is ignored if the drain has been cancelled.
+        """
         if change.standing not in journal.Standing.values():
             raise InvalidRequest(
                 "this release does not support that drain state", str(change.standing)

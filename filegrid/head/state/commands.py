@@ -1,8 +1,9 @@
 """Dispatch each log command to its handler, and apply it exactly once.
 
-Every handler is deterministic: its outcome depends only on the entry and the state, never on a
-clock, a random number or an order that the log does not define. A handler validates first and may
-raise. Once it starts to modify the state it cannot fail, so a fault changes nothing.
+Every handler is deterministic: its outcome depends only on the log entry and the metadata database,
+never on a clock, a random number or an order that the log does not define. A handler validates
+first and may raise. Once it starts to modify the database it cannot fail, so a rejected command
+changes nothing.
 """
 
 from __future__ import annotations
@@ -47,10 +48,10 @@ commands are rare; the buffers are written before they run.
 _NOT_ADMINISTRATIVE = _BATCHABLE | UNAUDITED
 
 MAX_CHEAP_ITEMS = 64
-"""The most chunks, or path components, in a command that counts as cheap."""
+"""The most chunks or path components in a command that is considered fast to apply."""
 
 MAX_FLUSHED_FILES = 256
-"""The most inline files flushed by one command: a few batches, which are in flight together."""
+"""The most inline files that one command can mark as flushed to the chunk servers."""
 
 
 def is_cheap(command: journal.Command) -> bool:
@@ -151,7 +152,7 @@ class CommandDispatcher:
         }
 
     def fetch(self, entries: Sequence[journal.Entry]) -> None:
-        """Prefetch the rows that these entries will read. This is only an optimization."""
+        """Prefetch the database rows that these log entries will read, to apply them faster."""
         paths: list[list[str]] = []
         publishes: list[wire.Publish] = []
         for entry in entries:
@@ -177,7 +178,7 @@ class CommandDispatcher:
         self._contents.fetch(publishes)
 
     def apply(self, entry: journal.Entry) -> journal.Outcome:
-        """Apply one entry and return its outcome, which may be a fault.
+        """Apply one log entry to the metadata database, and return its result or error.
 
         :raises UnsupportedVersion: if the entry requires a later release.
         """

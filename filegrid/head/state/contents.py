@@ -88,9 +88,10 @@ _FORGET_COLLECTED = """DELETE FROM released
 
 
 class Contents:
-    """The state machine's contents. Checks raise InvalidRequest; updates cannot fail.
+    """The chunk manifests of file versions ("contents") in the metadata database.
 
-    Published contents and their chunks reach the tables only after :meth:`write`.
+    The check methods raise InvalidRequest; the update methods cannot fail. Published contents and
+    their chunks reach the tables only after :meth:`write`.
 
     :param first_open: returns the lowest id that a session can still publish.
     """
@@ -112,7 +113,9 @@ class Contents:
     # Checks and queries
 
     def fetch(self, publishes: Sequence[wire.Publish]) -> None:
-        """Find out in one batch which ids in these commands are unused."""
+        """Check in one batch which content and chunk ids in these commands are unused, and cache
+        that.
+        """
         contents = {one.content_id for one in publishes}
         chunks = {ref.id for one in publishes for ref in one.chunks}
         new_contents = {row[0] for row in self._new_contents}
@@ -240,7 +243,10 @@ class Contents:
         yield from ((chunk.length, chunk.digest) for chunk in chunks)
 
     def check_kept(self, publish: wire.Publish, base: bytes) -> None:
-        """Check that the chunk prefix kept by an append exists and can take another extent."""
+        """Check that an append can extend the last chunk of the base version.
+
+        The bytes that the append keeps must exist, and the chunk must be below its extent limit.
+        """
         index, kept = publish.inherited_chunks, publish.kept_bytes
         self.write()
         row = self._database.execute(_LENGTH, (base, index)).fetchone()
@@ -256,7 +262,7 @@ class Contents:
             raise InvalidRequest(f"a chunk can have at most {MAX_EXTENTS} extents", publish.path)
 
     def check_changed(self, publish: wire.Publish) -> None:
-        """Check that the replaced chunks are inherited ones, listed in order and only once."""
+        """Check that a write replaces only chunks of the base version, in order and once each."""
         if not publish.changed:
             return
         places = [one.index for one in publish.changed]
@@ -266,13 +272,13 @@ class Contents:
             )
 
     def asked(self, content_id: bytes | None) -> bool:
-        """Return whether a content's writer set its replication explicitly."""
+        """Return whether the client that wrote a file version set its replica count explicitly."""
         self.write()
         row = self._database.execute(_ASKED, (content_id,)).fetchone()
         return bool(row and row[0])
 
     def replications(self, content_ids: Iterable[bytes]) -> dict[bytes, int]:
-        """Return the replication of each of these contents that is published."""
+        """Return the replica count of each of these file versions that is published."""
         self.write()
         return dict(read_rows(self._database, _REPLICATIONS, [(one,) for one in content_ids]))
 
@@ -293,7 +299,7 @@ class Contents:
         chunks: Sequence[Chunk],
         changed: Sequence[Chunk] = (),
     ) -> list[ChunkId]:
-        """Publish a content, and return the ids of its newly referenced chunks, staged ones too.
+        """Commit a file version's manifest, and return the ids of its newly referenced chunks.
 
         :param node: the file that the content belongs to.
         :param asked: whether the writer set the replication explicitly.
@@ -370,7 +376,10 @@ class Contents:
         )
 
     def resize(self, content_id: bytes, replication: int) -> bool:
-        """Set a content's replication unless its writer chose it; return whether it changed."""
+        """Set a file version's replica count, and return whether it changed.
+
+        A count that the writer set explicitly is left alone.
+        """
         self.write()
         return self._database.execute(_RESIZE, (replication, content_id)).rowcount > 0
 
@@ -397,7 +406,8 @@ class Contents:
     ) -> int:
         """Replace the extents of chunk `index` with one merged chunk.
 
-        :param part: the id of the last extent. Every content that has it in that chunk is updated.
+        :param extent: the id of the last extent. Every content that has it in that chunk is
+            updated.
         :param released: receives the extents that become unreferenced.
         :returns: the number of contents updated.
         """
@@ -413,7 +423,8 @@ class Contents:
         return count
 
     def mark_flushed(self, stored: Mapping[tuple[bytes, int], Chunk]) -> list[tuple[bytes, int]]:
-        """Record flushed chunks, and return the keys of those that were still inline.
+        """Record that inline chunks are on chunk servers; return the keys of those not marked
+        before.
 
         :param stored: the flushed chunks, by content id and index.
         """
@@ -424,7 +435,11 @@ class Contents:
     def _drop(
         self, content_id: bytes, rows: Sequence[Row], released: list[ChunkId]
     ) -> list[tuple[ChunkId, int]]:
-        """Delete chunk rows; return the chunks still referenced, with one referrer's replicas."""
+        """Delete chunk rows from a manifest.
+
+        :returns: each chunk that another file version still references, with that version's replica
+            count.
+        """
         named = []
         for position, chunk_id, length, digest in rows:
             self._database.execute(_DROP_CHUNK, (content_id, position))
@@ -440,7 +455,11 @@ class Contents:
         return named
 
     def forget_released(self, chunk_id: bytes, *, may_be_named: bool) -> int:
-        """Forget a collected chunk, keeping a tombstone while its session could reuse it (R14)."""
+        """Delete the record of a garbage-collected chunk.
+
+        :param may_be_named: keep a tombstone, because the chunk's session could still reuse the id
+            (R14).
+        """
         statement = _COLLECTED if may_be_named else _FORGET
         return self._database.execute(statement, (chunk_id,)).rowcount
 
@@ -463,14 +482,14 @@ class Contents:
     # Transactions
 
     def write(self) -> None:
-        """Write the buffered contents and chunks."""
+        """Write the buffered manifests and chunk rows to the metadata database."""
         contents, self._new_contents = self._new_contents, []
         chunks, self._new_chunks = self._new_chunks, []
         write_rows(self._database, _ADD_CONTENT, contents)
         write_rows(self._database, _ADD_CHUNK, chunks)
 
     def end(self) -> None:
-        """Write the buffers at the end of a transaction."""
+        """Flush the buffered manifests and clear the id cache at the end of a transaction."""
         self.write()
         self._unused.clear()
 

@@ -1,4 +1,4 @@
-"""How the `chunks` table encodes chunks that consist of extents.
+"""How the `chunks` table encodes a chunk that appends have stored as several pieces (extents).
 
 Such a chunk has an ordinary row with its length and digest, but no id. Each extent is a stored
 chunk with its own row in the same content, so lookups by id, replication and garbage collection

@@ -173,7 +173,10 @@ class FileCommands:
         return [UsageDelta(folder.parent, -files, -size)]
 
     def end_upload(self, upload: str, entry: journal.Entry) -> None:
-        """Remove a folder that :meth:`freed_by` has accepted, bypassing the trash."""
+        """Delete a completed multipart upload's folder, bypassing the trash.
+
+        :meth:`freed_by` must have validated the folder.
+        """
         if upload:
             self.remove(wire.Remove(path=upload, recursive=True, now=True), entry)
 
@@ -194,7 +197,9 @@ class FileCommands:
     def _replication_of(
         self, change: wire.Publish, parent: int, old: NodeRow | None, entry: journal.Entry
     ) -> tuple[int, bool]:
-        """Return a new version's replication, and whether it or its base set that explicitly."""
+        """Return a new version's replica count, and whether a writer chose it rather than a
+        policy.
+        """
         if change.replication:
             return change.replication, True
         if change.base_version and old is not None and self._contents.asked(old.content_id):

@@ -1,4 +1,4 @@
-"""Access control: a grant gives one name one :class:`~filegrid.model.Right` on one folder.
+"""Access control: a grant gives one client name a :class:`~filegrid.model.Right` on one folder.
 
 A grant applies to its folder and everything below it. Grants are additive: a caller has the highest
 permission granted to its name, or to everybody, on a folder or any ancestor. Grants are keyed by
@@ -36,7 +36,7 @@ from filegrid.protocol.wire import values_pb2 as wire
 EVERYBODY = "*"
 
 NOBODY = "@nobody"
-"""A name that no certificate or key can have. A grant to it only keeps the grid closed."""
+"""A client name that no certificate or key can have. A grant to it keeps access control enabled."""
 
 MAX_WHO_BYTES = 255
 
@@ -137,7 +137,7 @@ def granted_ancestors(database: sqlite3.Connection, name: str) -> frozenset[int]
 
 
 def keep_closed(database: sqlite3.Connection) -> None:
-    """Add the placeholder grant if no grants remain, so that the grid does not become open."""
+    """Add a placeholder grant if none remain, since a grid without grants allows all access."""
     if is_open(database):
         database.execute(_SET, (ROOT, NOBODY, Right.READ))
 
@@ -238,7 +238,9 @@ class Grants:
         self.forget()
 
     def keep_closed(self) -> None:
-        """Keep the grid closed after a folder's deletion or a non-operator removed grants."""
+        """Keep access control enabled after a folder's deletion or a non-operator removed
+        grants.
+        """
         keep_closed(self._database)
         self.forget()
 
