@@ -26,7 +26,9 @@ async def rename(client: GridClient, source: str, target: str, **options: Any) -
 
 
 async def with_contents(client: GridClient, pairs: Pairs, maxdepth: int | None) -> Pairs:
-    """Return `pairs` and a pair for everything else in the folders among their sources."""
+    """Return the (source, target) `pairs`, extended with a pair for every other entry inside the
+    source folders.
+    """
     named = {source for source, _ in pairs}
     targets: dict[str, str] = {}
 
@@ -43,7 +45,8 @@ async def with_contents(client: GridClient, pairs: Pairs, maxdepth: int | None) 
 
 
 async def move_all(client: GridClient, pairs: Pairs, **options: Any) -> None:
-    """Rename each file, create each target folder, and remove the source folders left empty.
+    """Move each (source, target) pair: create the target folders, rename the files, and remove the
+    source folders that become empty.
 
     Each rename is atomic, so every file is at one path or another after a failure.
 

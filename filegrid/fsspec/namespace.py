@@ -88,7 +88,9 @@ class NamespaceOperations(AbstractFileSystem):  # type: ignore[misc]  # fsspec h
         assume_literal: bool = False,
         **kwargs: Any,
     ) -> list[str]:
-        """Expand patterns and, if `recursive`, folders. An existing path is never a pattern."""
+        """Expand glob patterns and, if `recursive`, folders. A path that exists is taken literally,
+        even if it contains wildcards.
+        """
         return expand(self, path, recursive, maxdepth, literal=assume_literal)
 
     def walk(
@@ -238,7 +240,9 @@ class NamespaceOperations(AbstractFileSystem):  # type: ignore[misc]  # fsspec h
     def rm(
         self, path: Any, recursive: bool = False, maxdepth: int | None = None, **kwargs: Any
     ) -> None:
-        """Remove paths and the matches of patterns. An existing path is never a pattern."""
+        """Remove paths and the matches of glob patterns. A path that exists is taken literally,
+        even if it contains wildcards.
+        """
         chosen, client = options.select(kwargs, options.REMOVE), self.grid.client
         if is_list(path) and not path:
             return

@@ -45,7 +45,9 @@ def select(given: Mapping[str, Any], supported: frozenset[str]) -> dict[str, Any
 
 
 def with_mode(mode: str, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return `given` with the `mode` of `pipe_file` or `put_file` expressed as `overwrite`."""
+    """Return the options `given`, adding ``overwrite=False`` if fsspec's write `mode` is
+    "create".
+    """
     if mode not in ("overwrite", "create"):
         raise InvalidRequest(f"mode must be 'overwrite' or 'create', not {mode!r}")
     return {**given, "overwrite": False} if mode == "create" else {**given}

@@ -51,7 +51,8 @@ def precondition_status(
 
 
 def folder_precondition_status(headers: Headers, *, reads: bool) -> int | None:
-    """Return the status that ends a request for an existing folder: 412, 304, or None to go on.
+    """Evaluate the preconditions of a request for an existing folder. Return 412 or 304 if one
+    fails, or None to proceed.
 
     A folder's version and time do not change with its contents, so it has neither an entity tag
     nor a date to compare. Only ``*`` matches it.

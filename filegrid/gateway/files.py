@@ -165,7 +165,7 @@ async def _send_folder(client: GridClient, request: Request, path: str) -> Answe
 
 
 async def send_archive(client: GridClient, request: Request, path: str, archive: str) -> Answer:
-    """Answer with a folder and everything below it as one file.
+    """Respond with a tar or zip archive of a folder and everything below it.
 
     :param archive: one of `ARCHIVES`.
     :raises HttpError: 400 for another format, or if the path is a file.
@@ -184,7 +184,8 @@ async def send_archive(client: GridClient, request: Request, path: str, archive:
 
 
 def is_folder_cached(request: Request, path: str) -> bool:
-    """Evaluate the conditions of a read of an existing folder. True means 304.
+    """Evaluate the preconditions of a folder read, and return whether to respond with 304 Not
+    Modified.
 
     :raises HttpError: 412 if a condition fails, or 400 if it cannot be evaluated.
     """
@@ -318,8 +319,8 @@ def _has_condition(request: Request) -> bool:
 
 
 def _known_version(request: Request, existing: Stat | None) -> int | None:
-    """Return the version that a conditional write must still find, or None if it is
-    unconditional.
+    """Return the file version that a conditional write expects to replace, or None if the request
+    has no precondition or the file does not exist.
     """
     return existing.version if existing is not None and _has_condition(request) else None
 

@@ -38,7 +38,10 @@ class Latencies:
         self._answers: dict[tuple[str, int], int] = {}
 
     def measured(self, door: str, handler: Handler) -> Handler:
-        """Wrap a handler so that its requests are recorded under the label `door`."""
+        """Wrap a handler so that the latency and status of its responses are recorded.
+
+        :param door: the metric label that names the API, such as "s3" or "files".
+        """
 
         async def handle(request: Request) -> Answer:
             began = self._now()

@@ -14,19 +14,23 @@ CONDITIONS = ("if-match", "if-none-match", "if-unmodified-since")
 """The conditional headers that apply to writes."""
 
 _CACHE_BUSTER = "_"
-"""The parameter that JavaScript libraries add to bypass caches. It asks nothing of the server."""
+"""The dummy query parameter that JavaScript libraries add to bypass caches. The gateway ignores
+it.
+"""
 
 _BOOLEANS = {"yes": True, "true": True, "1": True, "no": False, "false": False, "0": False}
 
 _PARTIAL = ("content-range", "range", "upload-offset", "x-update-range")
-"""Headers that ask to write part of a file, as `curl -C -` does. The part would replace it all."""
+"""Headers that ask to write part of a file, as `curl -C -` does. They are rejected, because the
+gateway would replace the whole file with that part.
+"""
 
 _FOREIGN = ("if", "overwrite", "x-http-method-override")
 """Headers of WebDAV and other protocols that change what a write means."""
 
 _DIGEST_HEADERS = ("content-md5", "content-digest", "repr-digest", "digest")
 _ALGORITHMS = {"md5": "md5", "sha": "sha1", "sha-256": "sha256", "sha-512": "sha512"}
-"""The names in RFC 9530 and RFC 3230, and in hashlib."""
+"""The hashlib name of each digest algorithm, keyed by its name in RFC 9530 and RFC 3230."""
 
 
 def parameters(request: Request, *known: str, ignore_unknown: bool = False) -> dict[str, str]:

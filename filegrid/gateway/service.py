@@ -38,8 +38,8 @@ CLOSE_SECONDS = 5.0
 """The timeout for closing the grid clients at shutdown, after all responses have been sent."""
 
 UPLOADS_BYTES = 384 * 1024 * 1024
-"""The spool limit for all incoming chunks. Half of it holds twenty concurrent 8 MiB parts in
-memory, as S3 clients send them.
+"""The limit on upload data that the gateway buffers for the chunk servers. Half of it holds twenty
+concurrent 8 MiB parts in memory, as S3 clients send them.
 """
 
 MAX_CONNECTIONS = 5000

@@ -14,7 +14,7 @@ piece.
 """
 
 AHEAD_BYTES = 2 * 1024 * 1024
-"""The read-ahead of a download to a slow client. Half as much again may be in flight."""
+"""How far a download to a slow client reads ahead. Up to 50% more may be in flight."""
 
 MAX_AHEAD_BYTES = 8 * 1024 * 1024
 """The maximum read-ahead for a fast client. Reading four times as much at once saves a quarter of
@@ -22,7 +22,9 @@ the CPU time, and only a few dozen clients can be this fast at once.
 """
 
 QUICK_SECONDS = 0.25
-"""A client counts as fast if it consumes a batch within this time."""
+"""A client counts as fast, and gets a larger read-ahead, if it consumes a batch of file data within
+this time.
+"""
 
 
 async def body_of(content: Content, start: int, end: int) -> Bytes | Pieces:

@@ -23,7 +23,8 @@ SCAN_SECONDS = 3600
 
 EXPIRED_PER_UPLOAD = 16
 """How many of the oldest uploads are checked for expiry when a new one is created. Checking all
-would make each creation as slow as there are open uploads."""
+would make the cost of a creation grow with the number of incomplete uploads.
+"""
 
 MAX_KNOWN = 10_000
 """The maximum number of remembered scan times, one per caller and top-level folder."""
@@ -35,10 +36,11 @@ _BEGUN = re.compile(r"(?:[0-9]{1,4}-)?([0-9a-f]{8})")
 async def begin_upload(
     client: GridClient, path: str, tag: str, make: Callable[[str], Awaitable[object]]
 ) -> str:
-    """Create an upload's folder in the highest folder that the caller may write to, and return its
-    path.
+    """Create the folder for the parts of a multipart upload, and return its path.
 
-    A high folder is scanned by more callers, so an abandoned upload is more likely to be expired.
+    The folder is placed in the ancestor of `path` that is closest to the root and that the caller
+    may write to. More callers scan such a folder, so an abandoned upload is more likely to be
+    expired.
 
     :param path: the path of the uploaded file.
     :param tag: 16 hexadecimal digits that identify the upload.
@@ -134,8 +136,8 @@ class UploadExpiry:
         self._next: dict[tuple[GridClient, str], float] = {}
 
     async def scan(self, client: GridClient, path: str) -> None:
-        """Expire the uploads along `path`, at most once per :data:`SCAN_SECONDS`, caller and
-        top-level folder.
+        """Remove expired multipart uploads from the ancestors of `path`. This runs at most once
+        every :data:`SCAN_SECONDS` for each caller and top-level folder.
 
         :param path: the path of a file, or of a folder with a trailing slash.
         """

@@ -22,25 +22,25 @@ _VERSION, _VERSION_ZIP64, _MADE_ON_UNIX = 20, 45, 3 << 8
 
 _MAX_16, _MAX_32 = 0xFFFF, 0xFFFFFFFF
 _BLOCK_BYTES, _BLOCK_HEADER_BYTES = 0xFFFF, 5
-"""An uncompressed block of deflate (RFC 1951, 3.2.4)."""
+"""The maximum data size and the header size of an uncompressed deflate block (RFC 1951, 3.2.4)."""
 
 _DIRECTORY_PIECE_BYTES = 256 * 1024
 
 _DOS_EARLIEST, _DOS_LATEST = 315_532_800, 4_354_819_198
-"""The years 1980 to 2107, in seconds since 1970."""
+"""The range of a DOS timestamp (the years 1980 to 2107), in seconds since 1970."""
 _NTFS_EPOCH_SECONDS = 11_644_473_600
-"""From 1601 to 1970."""
+"""The seconds between the NTFS epoch (1601) and the Unix epoch (1970)."""
 
 
 class Entry(NamedTuple):
     """A file, folder or symbolic link in an archive."""
 
     name: str
-    """The name of a folder ends with a slash."""
+    """The path in the archive. That of a folder ends with a slash."""
     mode: int
     """File type and permissions, as in ``st_mode``."""
     modified: int
-    """Seconds since 1970."""
+    """The modification time, in seconds since 1970."""
 
 
 class ZipStream:
@@ -52,7 +52,7 @@ class ZipStream:
         self._directory = deque([bytearray()])
 
     def whole(self, entry: Entry, data: bytes) -> bytes:
-        """Return an entry whose contents are in memory."""
+        """Return the local header and the data of a zip entry whose contents are in memory."""
         size, crc = len(data), crc32(data)
         header = _local_header(entry, _STORED, crc, size, is_zip64=False)
         self._record(entry, _STORED, crc, size, size)
@@ -60,7 +60,9 @@ class ZipStream:
         return header + data
 
     async def streamed(self, entry: Entry, size: int, body: Pieces) -> AsyncGenerator[bytes, None]:
-        """Yield an entry of `size` bytes, at least one, in uncompressed deflate blocks."""
+        """Yield the bytes of a zip entry whose contents are streamed, as uncompressed deflate
+        blocks. `size` must be at least 1.
+        """
         framed_size = size + _BLOCK_HEADER_BYTES * -(-size // _BLOCK_BYTES)
         is_zip64 = framed_size > _MAX_32
         header = _local_header(entry, _DEFLATED, 0, 0, is_zip64=is_zip64)
@@ -146,7 +148,9 @@ def _utc_time(seconds: int) -> bytes:
 
 
 def _blocks(piece: memoryview, offset: int, size: int) -> Iterator[bytes | memoryview]:
-    """Yield a piece at `offset` of a file of `size` bytes, with the block headers within it."""
+    """Yield a piece of file data, inserting a deflate block header at each block boundary. The
+    piece starts at `offset` in a file of `size` bytes.
+    """
     while piece:
         used = offset % _BLOCK_BYTES
         if not used:

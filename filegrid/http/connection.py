@@ -185,8 +185,8 @@ class Connection(Protocol):
         self._end()
 
     async def _next_head(self) -> Head | None:
-        """Return the head of the next request, or None if the client is idle too long or has
-        closed.
+        """Return the request line and headers of the next request, or None if the client has closed
+        the connection or exceeded the idle timeout.
         """
         try:
             if not self._parser.is_within:

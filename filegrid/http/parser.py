@@ -21,7 +21,9 @@ MAX_HEAD_BYTES = 32 * 1024
 needs half of it.
 """
 MAX_FIELDS = 1000
-"""Header fields in a request. Bounds the work of handlers that look up every field by name."""
+"""The maximum number of header fields in a request. It bounds the work of handlers that look up
+every field by name.
+"""
 MAX_CHUNK_LINE_BYTES = 1024
 MAX_TRAILER_BYTES = 8 * 1024
 

@@ -21,8 +21,8 @@ SLOW_BYTES = 16 * 1024 * 1024
 
 MAX_LOGGED = 100
 LOG_WINDOW_SECONDS = 60.0
-"""The window in which at most :data:`MAX_LOGGED` lines are logged. If everything is slow, a few
-suffice.
+"""The time window in which at most :data:`MAX_LOGGED` slow requests are logged, so that an
+overloaded node does not flood its log.
 """
 
 _IDS = 1 << 64

@@ -97,7 +97,9 @@ class AttributeCache:
         return self._drops
 
     def listed(self, moment: int, stats: Iterable[Stat]) -> None:
-        """Cache the entries of a listing, unless anything was invalidated since `moment`."""
+        """Cache the entries of a folder listing, unless the invalidation counter has changed since
+        the listing was requested.
+        """
         if moment == self._drops:
             for stat in stats:
                 self._keep(stat.path, stat)
@@ -153,14 +155,18 @@ class AttributeCache:
         self._unsure.clear()
 
     def touched(self, path: str, at_ns: int) -> None:
-        """Record that the names in the parent folder of `path` changed at `at_ns`."""
+        """Record that an entry was added to or removed from the parent folder of `path` at the time
+        `at_ns`.
+        """
         folder = _folder_of(path)
         if len(self._folder_ns) >= MAX_CACHED_PATHS:
             self._folder_ns.clear()
         self._folder_ns[folder] = max(at_ns, self._folder_ns.get(folder, 0))
 
     def folder_ns(self, path: str) -> int:
-        """Return when a change to the names in a folder was last seen, or 0."""
+        """Return when an entry was last seen to be added to or removed from a folder, in
+        nanoseconds since 1970, or 0.
+        """
         return self._folder_ns.get(path, 0)
 
     def _keep(self, path: str, stat: Stat | None) -> None:

@@ -17,8 +17,8 @@ from filegrid.errors import GridError
 from filegrid.net.tasks import Tasks
 
 REPLACED_SECONDS = 0.2
-"""How long to wait for the replacing rename. It is the same thread's next call, but load may delay
-it.
+"""How long the removal of an open file is delayed in case a rename replaces it. That rename is the
+same libfuse thread's next call, but load may delay it.
 """
 
 HIDDEN = ".fuse_hidden"
@@ -64,7 +64,9 @@ class PendingRemovals:
             one.callback(None)
 
     async def settled(self, path: str, *, below: bool = False) -> None:
-        """Wait until no removal of `path` is pending, nor, with `below`, of any path below it."""
+        """Wait for the pending removal of `path`, if any. With `below`, also wait for those of the
+        paths below it.
+        """
         within = f"{path.rstrip('/')}/" if below else "\0"
         for one in [one for one in self._waiting if one == path or one.startswith(within)]:
             if one in self._waiting:  # may have finished during an earlier wait

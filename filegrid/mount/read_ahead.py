@@ -25,7 +25,9 @@ NEAR_BYTES = 2 * 1024 * 1024
 """The distance within which concurrent kernel reads count as sequential."""
 
 MAX_RUNS = 16
-"""The maximum number of sequential runs that are tracked, each using about 16 MiB."""
+"""The maximum number of sequential read streams that are prefetched at once. Each uses about 16
+MiB.
+"""
 
 
 class ReadAhead:

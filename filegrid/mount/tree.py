@@ -73,8 +73,8 @@ class MountTree:
     # Lookups
 
     async def stat(self, path: str) -> Stat:
-        """Return the stat of a path. A folder's times include the last observed change of its
-        names.
+        """Return the stat of a path. A folder's mtime and ctime reflect the last observed addition
+        or removal of an entry.
         """
         place = self._grid_path(path)
         if place not in self._files:
@@ -292,7 +292,9 @@ class MountTree:
             file.update_stat(stat)
 
     async def sync(self, path: str) -> None:
-        """Wait until all changes to the names in a folder have reached the grid."""
+        """Wait until the pending removals of open files in a folder have reached the grid. This
+        implements fsync(2) on a folder.
+        """
         await self._removals.settled(self._grid_path(path), below=True)
 
     # Helpers

@@ -25,7 +25,8 @@ from filegrid.net.pki.authority import Authority
 
 
 class AccessApi:
-    """The request handlers of the Access view.
+    """The request handlers of the web page's Access view, which manages permissions and
+    credentials.
 
     :param authority: the grid's certificate authority, if it is available locally.
     :param gateway: the base URL of share links, or empty to use the page's own.
@@ -65,7 +66,9 @@ class AccessApi:
         )
 
     async def _grant(self, request: Request) -> Answer:
-        """Add a grant, or remove it if the level is empty."""
+        """Grant a user access to a path, or remove the grant if the requested permission level is
+        empty.
+        """
         client = await self._users.client_for(request)
         who, level, path = await read_strings(request, "who", "level", "path")
         if level:

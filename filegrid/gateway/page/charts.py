@@ -35,8 +35,8 @@ class Point(NamedTuple):
     seconds.
     """
     lost: int | None
-    """The number of chunks with no good replica. `single` counts under-replicated chunks with one,
-    and `fewer` those with more.
+    """The number of chunks with no good replica. `single` counts under-replicated chunks with one
+    good replica, and `fewer` counts those with two or more.
     """
     single: int | None
     fewer: int | None
@@ -85,8 +85,8 @@ def buckets(families: Iterable[Family]) -> dict[float, float]:
 
 
 def latency_quantile(earlier: Buckets, now: Buckets) -> float | None:
-    """Estimate the latency quantile between two histogram snapshots, or return None without
-    requests.
+    """Estimate :data:`LATENCY_QUANTILE` of the response times between two histogram snapshots.
+    Return None if there were no requests in between.
     """
     counts = [(0.0, 0.0), *((end, now[end] - earlier.get(end, 0.0)) for end in sorted(now))]
     wanted = counts[-1][1] * LATENCY_QUANTILE

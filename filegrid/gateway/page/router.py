@@ -152,7 +152,9 @@ class PageRouter:
     async def _while_authorized(
         self, request: Request, frames: AsyncGenerator[bytes, None], reads_all: bool
     ) -> AsyncGenerator[bytes, None]:
-        """Forward frames for as long as the session is valid and the user may see them."""
+        """Forward server-sent events to the browser for as long as the session is valid and the
+        user may see them.
+        """
         check_at = self._clock.seconds() + CHECK_SECONDS
         async with aclosing(frames):
             async for frame in frames:

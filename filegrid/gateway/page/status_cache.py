@@ -116,7 +116,9 @@ class StatusCache:
         return latest
 
     async def _fetch_events(self, status: dict[str, Any], now: float) -> None:
-        """Fetch the event log if the grid's state has changed or a refresh is due."""
+        """Fetch the event log if the epoch, a chunk server's state or chunk health has changed, or
+        if a periodic refresh is due.
+        """
         states = [(one["name"], one["state"]) for one in status["chunk_servers"]]
         chunks = status["chunks"]
         fingerprint = (status["epoch"], states, bool(chunks["short"]), chunks["corrupt"])

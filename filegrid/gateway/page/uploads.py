@@ -27,7 +27,9 @@ MIN_PIECE_BYTES = 32 * 1024 * 1024
 """The minimum piece size. Resending a piece takes about half a minute at 10 Mbit/s."""
 
 MAX_PIECES = 10_000
-"""The maximum number of files that one join can concatenate."""
+"""The maximum number of pieces in an upload, which is the most files that :meth:`.GridClient.join`
+can concatenate.
+"""
 
 _KEYS = ("path", "size", "changed", "type", "replaces")
 
@@ -125,7 +127,8 @@ async def _upload_in(client: GridClient, found: Mapping[str, Any]) -> ResumableU
 
 
 def piece_bytes(size: int, chunk_bytes: int) -> int:
-    """Return the size of every piece but the last.
+    """Return the size of the pieces into which a resumable upload is split. The last piece may be
+    smaller.
 
     A piece is at most one chunk, or a whole number of chunks, so that pieces join without copying.
     """

@@ -103,7 +103,9 @@ def elements(checksum: tuple[str, str] | None) -> dict[str, str]:
 
 
 def type_of(checksum: tuple[str, str]) -> str:
-    """Return whether a checksum covers the bytes of an object or the checksums of its parts."""
+    """Return the type of a checksum: FULL_OBJECT if it covers the object's bytes, or COMPOSITE if
+    it covers the checksums of its parts.
+    """
     return COMPOSITE if "-" in checksum[1] else FULL_OBJECT
 
 

@@ -195,7 +195,9 @@ async def _checked_part(client: GridClient, wanted: RequestedPart, part: Stat | 
 
 
 async def _part_checksum(client: GridClient, part: Stat, name: str) -> str:
-    """Return a checksum of a part, reading the part only if it was stored with another."""
+    """Return a part's checksum for the algorithm `name`, reading the data only if that checksum is
+    not stored with the part.
+    """
     known = known_checksum(part)
     if known is not None and known[0] == name:
         return known[1]

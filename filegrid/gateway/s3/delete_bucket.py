@@ -14,10 +14,10 @@ from filegrid.http.messages import Answer
 
 
 async def delete_bucket(call: S3Call) -> Answer:
-    """Delete a bucket that has no keys.
+    """Delete a bucket that contains no objects.
 
-    Incomplete uploads and folders that are not keys are deleted with it, because S3 clients do not
-    see them as objects.
+    Incomplete multipart uploads and empty folders that are not S3 objects are deleted with it,
+    because S3 clients do not see them as objects.
     """
     if (await read_page(call, "", 1)).count:
         details = {"BucketName": call.target.bucket}

@@ -15,7 +15,8 @@ from filegrid.gateway.s3.target import bucket_path
 
 
 async def reject_bucket_in_host(call: S3Call, hosts: Collection[str]) -> None:
-    """Reject a request whose host name is an existing bucket followed by a name of the gateway.
+    """Reject a virtual-hosted-style request: one whose Host is BUCKET.GATEWAY for an existing
+    bucket.
 
     Any other subdomain may be the name of a reverse proxy, and is served.
 

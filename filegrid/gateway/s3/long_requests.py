@@ -19,7 +19,9 @@ from filegrid.runtime import Bytes
 T = TypeVar("T")
 
 KEEPALIVE_SECONDS = 10.0
-"""The interval between keep-alive spaces. Clients time out after a minute without a byte."""
+"""The interval at which a space is sent to keep a long S3 request alive. Clients time out after a
+minute without a byte.
+"""
 
 
 async def answer_when_done(

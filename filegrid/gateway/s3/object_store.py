@@ -1,4 +1,6 @@
-"""Store objects as files. Folders are created with their first key and removed with their last."""
+"""Store S3 objects as files. A parent folder is created with the first object in it, and removed
+with the last.
+"""
 
 from __future__ import annotations
 
@@ -133,8 +135,8 @@ async def _set_folder_attributes(client: GridClient, folder: Stat, wanted: Attri
 
 
 async def drop_folder(client: GridClient, folder: Stat) -> None:
-    """Delete a folder's key. The folder remains if it is not empty or was not created through
-    S3.
+    """Delete the S3 object that represents a folder (a key that ends with a slash). The folder
+    itself remains if it is not empty or was not created through S3.
     """
     kept = {IMPLICIT: "1"} if IMPLICIT in folder.metadata else {}
     await _set_folder_attributes(client, folder, Attributes(metadata=kept))
@@ -147,7 +149,8 @@ def is_key(stat: Stat, key: str) -> bool:
 
 
 async def _make_implicit(client: GridClient, path: str) -> None:
-    """Create a folder and its missing parents, marked to be removed with their last key.
+    """Create a folder and its missing parents, and mark them for removal when their last S3 object
+    is deleted.
 
     An existing file at `path` is left for the caller's next operation to report.
     """

@@ -18,7 +18,9 @@ _SIGNATURE = frozenset(
     for name in ("algorithm", "credential", "date", "expires", "signature", "signedheaders")
 )
 _STANDARD = frozenset({"cache-control", "content-md5", "content-type"})
-"""Version 2 of the JavaScript SDK moves these headers as well."""
+"""Standard headers that version 2 of the JavaScript SDK also moves into the query of a presigned
+URL.
+"""
 
 _PLACEHOLDER = ("x-amz-checksum-crc32", "AAAAAA==")
 """The CRC32 of an empty body. Version 3 of the JavaScript SDK puts it into every presigned upload

@@ -75,7 +75,9 @@ class RequestBody:
         self._sums = Checksums({MD5, *self._declared, *self._in_trailer, *signed})
 
     def keep_checksum(self, name: str | None) -> None:
-        """Compute this checksum even if the sender gives none, or another. Call before reading."""
+        """Select the checksum algorithm to compute and store, regardless of the checksums that the
+        client sends. Call this before reading the body.
+        """
         if name is not None:
             self._kept = name
             self._sums.add(name)

@@ -30,17 +30,19 @@ _ID = re.compile(r"([1-9][0-9]{0,3})-[0-9a-f]{24}")
 
 
 def is_hidden(path: str) -> bool:
-    """Return whether a path is within an uploads folder. A folder's path must end with a slash."""
+    """Return whether a path is inside an `.s3-uploads` folder, which holds incomplete multipart
+    uploads. A folder's path must end with a slash.
+    """
     return _HIDDEN in path
 
 
 def after_hidden(path: str) -> str:
-    """Return a listing cursor that skips the whole uploads folder that contains `path`."""
+    """Return a listing cursor that skips the whole `.s3-uploads` folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN)] + "\U0010ffff"
 
 
 def uploads_around(path: str) -> str:
-    """Return the uploads folder that contains `path`."""
+    """Return the `.s3-uploads` folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN) - 1]
 
 
@@ -61,8 +63,8 @@ async def find_upload(call: S3Call) -> Stat:
 
 
 def depths(path: str) -> range:
-    """Return the depths at which uploads to a file may be stored: from its top-level folder to its
-    parent.
+    """Return the depths of the ancestor folders that may hold incomplete multipart uploads of a
+    file, from its top-level folder to its parent.
 
     For a file in the root folder, the only depth is 0.
     """
@@ -71,7 +73,7 @@ def depths(path: str) -> range:
 
 
 def at_depth(path: str, depth: int) -> str:
-    """Return the uploads folder below the first `depth` folders of a path."""
+    """Return the path of the `.s3-uploads` folder in the ancestor of `path` at the given depth."""
     return "/".join(path.split("/")[: depth + 1]) + f"/{UPLOADS}"
 
 

@@ -22,18 +22,25 @@ DECLARATION = b'<?xml version="1.0" encoding="UTF-8"?>\n'
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 
 MAX_BYTES = 8 * 1024 * 1024
-"""The size of a request document. A list of 10,000 parts with SHA-512 checksums has 2.2 MB, and a
-list of 1,000 long keys has 6.2 MB if every character is escaped."""
+"""The maximum size of an XML request body. A list of 10,000 parts with SHA-512 checksums has 2.2
+MB, and a list of 1,000 long keys has 6.2 MB if every character is escaped.
+"""
 
 MAX_DEPTH = 16
-"""Nesting of elements. S3's deepest request, a lifecycle rule with a tag filter, has 6 levels."""
+"""The maximum nesting depth of XML elements. S3's deepest request, a lifecycle rule with a tag
+filter, has 6 levels.
+"""
 MAX_NODES = 100_000
-"""Elements and attributes together: enough for 10,000 parts with eight fields each."""
+"""The maximum number of XML elements and attributes together: enough for 10,000 parts with eight
+fields each.
+"""
 MAX_NAME_LENGTH = 128
-"""Characters in the name of an element or attribute."""
+"""The maximum length of the name of an XML element or attribute, in characters."""
 MAX_TAG_BYTES = 16 * 1024
-"""Tags and comments up to this length are always accepted, and from twice this length never.
-Expat builds all attributes of a tag before it reports any, so counting them is not enough."""
+"""The length limit for an XML tag or comment. Up to this length it is always accepted, and from
+twice this length it is always rejected. The limit is needed because Expat builds all attributes of
+a tag before they can be counted.
+"""
 
 _PLAIN = re.compile("[ -%'-;=?-~]*")
 _UNFIT = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ufffe\uffff\ud800-\udfff]")

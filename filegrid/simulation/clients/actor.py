@@ -47,9 +47,9 @@ PAUSES_SECONDS = (0.0, 0.1, 0.8, 2.0)
 
 
 class AcknowledgedWrite(NamedTuple):
-    """An acknowledged version of a file.
+    """The start time, end time and resulting file version of a write that the grid acknowledged.
 
-    :ivar version: the position of the write in the log.
+    :ivar version: the position of the write in the heads' replicated log.
     """
 
     began: float
@@ -126,7 +126,9 @@ class Actor:
         await self._runtime.sleep(seconds)
 
     async def _note_version(self, writing: Coroutine[Deferred[Any], Any, Stat]) -> None:
-        """Await a write and record its position in the log."""
+        """Await a write, and record its timing and file version for the check that writes are
+        ordered consistently.
+        """
         began = self._world.seconds
         stat = await writing
         self.written.append(AcknowledgedWrite(began, self._world.seconds, stat.version))
