@@ -59,7 +59,7 @@ __all__ = [
 
 
 class Retry(Enum):
-    """Whether a failed request can succeed if it is retried."""
+    """Whether, and where, a failed request can succeed if it is retried."""
 
     NO = "no"
     LATER = "later"
@@ -67,7 +67,7 @@ class Retry(Enum):
 
 
 class Blame(Enum):
-    """The party that has to act on an error."""
+    """The party whose fault an error is, and which therefore has to fix it."""
 
     CALLER = "caller"
     GRID = "grid"
@@ -277,7 +277,9 @@ class HistoryGone(GridError):
 
 
 class NotInline(GridError):
-    """The heads declined to store a small file inline. Write its data to the chunk servers."""
+    """The heads declined to store a small file's data with its metadata (inline). The client must
+    write the data to the chunk servers instead.
+    """
 
     code = 220
 
@@ -329,7 +331,7 @@ class DiskFailed(GridError, OSError):
 
 
 class StaleEpoch(GridError):
-    """The request came from a head that is no longer the leader."""
+    """The request came from a former leader: its epoch (election term) has been superseded."""
 
     code = 13
     blame = Blame.PEER
@@ -419,7 +421,7 @@ _BY_CODE: dict[int, type[GridError]] = {
 
 
 def to_fault(error: GridError) -> wire.Fault:
-    """Convert an error to its wire form."""
+    """Convert an error to the protobuf ``Fault`` message that carries it to a peer."""
     from filegrid.protocol.wire.values_pb2 import Fault  # slow; `filegrid ls` avoids it
 
     return Fault(
@@ -434,7 +436,9 @@ def to_fault(error: GridError) -> wire.Fault:
 
 
 def from_fault(fault: wire.Fault) -> GridError:
-    """Convert a peer's fault to an exception. An unknown code becomes :class:`InternalError`."""
+    """Convert a peer's ``Fault`` message to an exception. An unknown error code becomes
+    :class:`InternalError`.
+    """
     kind = _BY_CODE.get(fault.code, InternalError)
     if issubclass(kind, NotLeader):
         return kind(fault.what, fault.subject, leader=fault.leader, advice=fault.advice)

@@ -1,9 +1,10 @@
 """The registry of on-disk formats: their versions, and which release reads each version.
 
-The first release writes version 1 of each format, and version 5 of the head state. A version newer
-than this release supports is rejected with an error that names it (R24). Older versions are read,
-and upgraded when they are modified. A new version is written only when every release that may have
-to read it supports it: the heads' formats wait for the log level (:mod:`filegrid.levels`).
+The first release writes version 1 of each format, and version 5 of the heads' metadata database. A
+version newer than this release supports is rejected with an error that names it (R24). Older
+versions are read, and upgraded when they are modified. A new version is written only when every
+release that may have to read it supports it: the heads write a new version only after the feature
+level of their log has been raised (:mod:`filegrid.levels`).
 """
 
 from __future__ import annotations
@@ -35,7 +36,9 @@ class Format:
 _FIRST = RELEASES[Level.FIRST]
 
 STATE_OF_FIRST_LEVEL = 5
-"""The schema version of the head state at the first log level. Each later level adds one."""
+"""The schema version of the heads' metadata database at the log's first feature level. Each later
+feature level adds one.
+"""
 
 STATE = Format(
     what="head state database; each log level adds a version",

@@ -90,7 +90,8 @@ class BlockVerifier:
         return self._digests[first * DIGEST_BYTES : after * DIGEST_BYTES]
 
     def check(self, first_block: int, *pieces: Bytes) -> None:
-        """Verify consecutive whole blocks. Only the last block of the chunk may be short.
+        """Verify consecutive blocks against their digests. Each must be a full 64 KiB, except the
+        last block of the chunk.
 
         :param pieces: the data of the blocks, split at any positions.
         :raises IntegrityError: for the first block that does not match.

@@ -1,9 +1,10 @@
-"""Log levels: feature gates that let heads of different releases run side by side.
+"""Feature levels of the replicated log, which let heads of different releases run side by side.
 
-The replicated log has a level, which is stored in the head state and starts at 1. The leader raises
-it automatically with a ``RaiseLevel`` command once every voting or joining head has announced in
-its HELLO that it supports the next level (:mod:`filegrid.head.log.upgrade`). Until then, a request
-that needs the higher level fails with an error that names the head to upgrade.
+The replicated log has a feature level (the *log level* of the manual), which is stored in the
+metadata database and starts at 1. The leader raises it automatically with a ``RaiseLevel`` command
+once every voting or joining head has announced in its HELLO that it supports the next level
+(:mod:`filegrid.head.log.upgrade`). Until then, a request that needs the higher level fails with an
+error that names the head to upgrade.
 
 To add a command, or a field to an existing command:
 
@@ -34,13 +35,13 @@ from filegrid.protocol.wire import journal_pb2 as journal
 
 
 class Level(IntEnum):
-    """A log level. Each level includes the features of the lower ones."""
+    """A feature level of the replicated log. Each level includes the features of the lower ones."""
 
     FIRST = 1
     """The commands of the first release."""
     RAISED = 2
-    """The head state records its level, so that releases that do not support the level reject
-    it.
+    """The metadata database records its feature level, so that a release that does not support that
+    level refuses to open the database.
     """
     PARTS = 3
     """Chunks made of extents, which make appends cheap."""
@@ -55,11 +56,11 @@ class Level(IntEnum):
     later.
     """
     MULTIPART = 7
-    """Multipart uploads that belong to their initiator, and are completed in one step."""
+    """Multipart uploads that belong to the user who started them, and are completed in one step."""
 
 
 LATEST = max(Level)
-"""The highest level that this release supports."""
+"""The highest feature level of the replicated log that this release supports."""
 
 RELEASES = {
     Level.FIRST: "0.1.0",
@@ -70,7 +71,7 @@ RELEASES = {
     Level.INLINE: "0.2.0",
     Level.MULTIPART: "0.3.0",
 }
-"""The first release that supports each level."""
+"""The first release that supports each feature level."""
 
 FIELDS = {
     "Command.raise_level": Level.FIRST,  # written only when every head supports it
@@ -110,7 +111,7 @@ FIELDS = {
     "Publish.completes": Level.MULTIPART,
     "CopyFile.completes": Level.MULTIPART,
 }
-"""The level of each log command field that was added after the first release."""
+"""The feature level required by each log command field that was added after the first release."""
 
 _PACKAGE = "filegrid.wire."
 
@@ -118,12 +119,14 @@ AnyMessage = TypeVar("AnyMessage", bound=Message)
 
 
 def required_level(message: Message) -> Level:
-    """Return the lowest log level that allows `message`."""
+    """Return the lowest feature level at which the replicated log may contain `message`."""
     return max(_levels(message), default=Level.FIRST)
 
 
 def strip_to_level(message: AnyMessage, level: int) -> AnyMessage:
-    """Return a copy of `message` without the fields above `level`, or itself if it has none."""
+    """Return a copy of `message` without the fields that need a feature level above `level`. A
+    message without such fields is returned as it is.
+    """
     if level >= LATEST or required_level(message) <= level:
         return message
     earlier = type(message)()
@@ -136,7 +139,7 @@ def check_entry_supported(entry: journal.Entry) -> None:
     """Check that this release can apply a log entry.
 
     :raises UnsupportedVersion: if the entry needs a newer release. Skipping the entry would make
-        this head's state diverge from the others.
+        this head's metadata diverge from that of the other heads.
     """
     command = entry.command
     kind = command.WhichOneof("change")
@@ -150,7 +153,7 @@ def check_entry_supported(entry: journal.Entry) -> None:
 
 
 def check_level_supported(level: int, release: str) -> None:
-    """Check that this release supports a log level.
+    """Check that this release supports a feature level of the replicated log.
 
     :param release: the first release that supports the level.
     :raises UnsupportedVersion: if this release does not.
@@ -164,12 +167,16 @@ def check_level_supported(level: int, release: str) -> None:
 
 
 def release_of(hello: frame_pb2.Hello | None) -> str:
-    """Return the release that a node runs, or an empty string if it is not connected."""
+    """Return the release named in a node's HELLO, or an empty string if the node is not
+    connected.
+    """
     return (hello.release or RELEASES[Level.FIRST]) if hello is not None else ""
 
 
 def supported_level(hello: frame_pb2.Hello | None) -> int:
-    """Return the highest level that a head supports. The first release does not announce one."""
+    """Return the highest feature level that a head supports, according to its HELLO. The first
+    release announces none, and supports level 1.
+    """
     return hello.log_level if hello is not None and hello.log_level else Level.FIRST
 
 
@@ -199,7 +206,9 @@ def _level_of(field: FieldDescriptor) -> Level:
 
 @cache
 def _has_gated_fields(kind: Descriptor) -> bool:
-    """Return whether a message type has gated fields, at any depth."""
+    """Return whether a message type has fields, at any depth, that need more than the first feature
+    level.
+    """
     return any(
         _level_of(field) > Level.FIRST
         or (field.message_type is not None and _has_gated_fields(field.message_type))

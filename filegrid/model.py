@@ -39,7 +39,9 @@ MAX_INLINE_BYTES = 32 * 1024
 """The maximum size of an inline file. It is below the minimum chunk size."""
 
 MAX_NARROW_BYTES = 16 * 1024
-"""The largest input that :func:`hash_into` hashes in 1 KiB pieces, which takes about 40 µs."""
+"""The largest input that :func:`hash_into` splits into 1 KiB pieces to avoid AVX-512. Hashing this
+much takes about 40 µs.
+"""
 
 _NARROW_BYTES = 1024
 
@@ -69,7 +71,7 @@ def unique_id(session: SessionId, number: int) -> bytes:
 
 
 def session_of(unique: bytes) -> SessionId:
-    """Return the session that created a chunk or content id."""
+    """Return the id of the client session that created a chunk id or content id."""
     return SessionId(_ID.unpack(unique)[0])
 
 
@@ -110,8 +112,8 @@ class Chunk(NamedTuple):
 
     @property
     def stored(self) -> tuple[Chunk, ...]:
-        """The chunks on chunk servers that hold this data: itself, its extents, or none if
-        inline.
+        """The chunks on chunk servers that hold this chunk's data: the chunk itself, its extents,
+        or none if the data is inline at the heads.
         """
         match self.layout:
             case ChunkLayout.STORED:
@@ -170,8 +172,8 @@ def digest_of(data: bytes | memoryview) -> Digest:
 def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[Digest, Digest]:
     """Return the chunk digest and the file digest of data that fits in one block.
 
-    :param among_many: whether this call is one of a batch. A batch is large enough to benefit from
-        wide instructions: see :func:`hash_into`.
+    :param among_many: whether the caller hashes many inputs in a row, which makes AVX-512
+        instructions worthwhile: see :func:`hash_into`.
     """
     if not data:
         return _EMPTY_BLOCK_DIGEST, _EMPTY_DIGEST  # an empty file has no chunk
@@ -203,14 +205,18 @@ def hash_into(hasher: blake3, data: bytes | memoryview) -> None:
 
 
 def blocks_in(length: int) -> int:
-    """Return the number of blocks in a chunk of `length` bytes. The last may be short."""
+    """Return the number of 64 KiB blocks in a chunk of `length` bytes, counting a partial last
+    block.
+    """
     return -(-length // BLOCK_BYTES)
 
 
 UPLOADS = ".s3-uploads"
 """The name of the folders that hold multipart uploads, each in a subfolder of its own."""
 INITIATOR = "s3:initiator"
-"""The metadata entry of such a subfolder in which the head records who created it."""
+"""The metadata key, on a multipart upload's folder, under which the head records the user who
+started the upload.
+"""
 
 MAX_METADATA_BYTES = 8 * 1024
 """The maximum total size of a file's metadata keys and values. A listing carries 1,000 files."""
@@ -245,13 +251,15 @@ def check_metadata(content_type: str, metadata: Mapping[str, str], path: str) ->
 
 
 MAX_RECOVERY_ATTRIBUTES_BYTES = 1024
-"""The maximum size of the attributes recorded in a file's first chunk. They share 8 KiB with the
-path.
+"""The maximum size of the file attributes that are recorded in a file's first chunk for disaster
+recovery. They share 8 KiB with the file's path.
 """
 
 
 def recovery_attributes(attributes: wire.Attributes) -> wire.Attributes:
-    """Return the attributes to record in a file's first chunk, for a rebuild without any head."""
+    """Return the file attributes to record in a file's first chunk, from which they are recovered
+    if all heads are lost. User metadata is dropped if they are too large.
+    """
     recorded = wire.Attributes()
     recorded.CopyFrom(attributes)
     if recorded.ByteSize() > MAX_RECOVERY_ATTRIBUTES_BYTES:
@@ -281,7 +289,9 @@ class Address:
         return cls(host, int(port))
 
     def is_same(self, other: Address) -> bool:
-        """Return whether two addresses match without a DNS lookup. Loopback addresses are equal."""
+        """Return whether two addresses match without a DNS lookup. All loopback hosts count as the
+        same host.
+        """
         return self.port == other.port and _canonical_host(self.host) == _canonical_host(other.host)
 
     def __str__(self) -> str:
@@ -424,7 +434,9 @@ class Identity:
 
 
 def rack_distance(rack: str, other: str) -> int:
-    """Return the number of levels up to the common ancestor of two racks; 0 if they are equal."""
+    """Return the distance between two rack paths such as ``dc1/r2``: the number of steps up to
+    their common ancestor, or 0 if they are equal.
+    """
     one, two = rack.split("/"), other.split("/")
     shared = 0
     for here, there in zip(one, two, strict=False):

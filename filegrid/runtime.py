@@ -32,7 +32,9 @@ class Transport(Protocol):
 
     @property
     def descriptor(self) -> int:
-        """The file descriptor, which was the lowest free one when the connection was made."""
+        """The connection's file descriptor. The kernel assigns the lowest free number, so it shows
+        how many descriptors were in use when the connection was made.
+        """
 
     @property
     def unsent_bytes(self) -> int:
@@ -202,7 +204,9 @@ class Disk(Protocol):
         """
 
     def takes_files(self, path: str) -> bool:
-        """Return whether the file system that holds `path` has free inodes."""
+        """Return whether the file system that holds `path` has enough free inodes to create
+        files.
+        """
 
     def lock(self, path: str) -> Lock:
         """Lock the file at `path`, creating it if necessary.
@@ -250,14 +254,17 @@ class Lending(Protocol):
     """File descriptor passing between processes on one machine."""
 
     def lend(self, file: File) -> tuple[str, bytes]:
-        """Offer a file for a short time to the first process that presents the token, then close
-        it.
+        """Offer a file's descriptor to another process on this machine.
+
+        The first process that presents the token receives the descriptor. The offer soon expires,
+        and the file is then closed.
 
         :returns: the address to connect to, and the token.
         """
 
     def borrow(self, where: str, token: bytes) -> LentFile:
-        """Receive an offered file. This call blocks.
+        """Receive the file descriptor that another process offered with :meth:`lend`. This call
+        blocks.
 
         :raises OSError: if no file is offered under this token.
         """
@@ -265,7 +272,7 @@ class Lending(Protocol):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runtime:
-    """A node's access to everything outside its own memory."""
+    """The clock, network, disk, threads and random numbers through which a node does all I/O."""
 
     clock: IReactorTime
     network: Network
@@ -279,9 +286,11 @@ class Runtime:
     lending: Lending | None = None
     """File descriptor passing, or None if all data has to go over the network."""
     revocations: Revocations = field(default_factory=Revocations)
-    """The revoked certificates. This process neither calls nor answers their holders."""
+    """The revoked certificates. This process refuses connections to and from their holders."""
     known_heads: KnownHeads = field(default_factory=KnownHeads)
-    """The head addresses that were learned from the grid, also in earlier runs."""
+    """The addresses of the heads, as the grid reported them to this process or to an earlier
+    run.
+    """
     secret_bytes: Callable[[int], bytes] = secrets.token_bytes
     """A source of cryptographically secure random bytes, which :attr:`random` is not."""
     more_threads: Callable[[], None] = lambda: None

@@ -52,11 +52,11 @@ class Trace:
 
     @property
     def name(self) -> str:
-        """The id as it appears in logs and headers."""
+        """The request id in hexadecimal, as it appears in logs and headers."""
         return f"{self.id:016x}"
 
     def add(self, part: str, seconds: float, *, is_others: bool = False) -> None:
-        """Record the time spent in one phase.
+        """Record the time that the request spent in one named phase, such as "disk".
 
         :param is_others: whether this node was only waiting, for the caller or for the next node.
         """
@@ -65,13 +65,17 @@ class Trace:
             self._others_seconds += seconds
 
     def asked(self, node: str, call: str, seconds: float, spent: Spent | None = None) -> None:
-        """Record a call that another node answered for this request."""
+        """Record the duration of a call that this node made to another node for the traced
+        request.
+        """
         self._notes.append((node, call, seconds, spent))
         if len(self._notes) > MAX_NOTES:
             self._summed()
 
     def own_seconds(self, seconds: float) -> float:
-        """Return the request's duration, `seconds`, minus the time spent waiting for others."""
+        """Return the request's duration, `seconds`, minus the time spent waiting for the caller or
+        for other nodes.
+        """
         return seconds - self._others_seconds
 
     def spent(self, seconds: float) -> Spent:
@@ -164,7 +168,9 @@ class part:
 
 
 class _CombinedTrace(Trace):
-    """The trace of work shared by several requests. It propagates the id of the first."""
+    """The trace of work shared by several requests. It records into each request's trace, and uses
+    the id of the first request.
+    """
 
     def __init__(self, traces: Sequence[Trace]) -> None:
         first = traces[0]

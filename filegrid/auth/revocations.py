@@ -25,7 +25,9 @@ CLOSE_GRACE_SECONDS = 1.0
 """How long a revoked peer has to read the error before its connection is cut."""
 
 MAX_SEEN = 4096
-"""The number of names whose newest certificate is tracked. Others rely on clocks alone."""
+"""The maximum number of names for which the newest certificate seen is remembered. Revocations of
+other names rely on clocks alone.
+"""
 
 _NO_STATE = 0
 
@@ -73,7 +75,7 @@ class Revocations:
         return self._seen.peek(name)
 
     def take(self, revocations: Iterable[wire.Revocation]) -> None:
-        """Replace the list, and close the connections of revoked peers."""
+        """Replace the revocation list, and close the connections of revoked peers."""
         self._until = {one.name: one.until for one in revocations}
         self.state = _fingerprint(self._until)
         for link in list(self._links):
@@ -88,7 +90,9 @@ class Revocations:
 
 
 def _fingerprint(until: dict[str, int]) -> int:
-    """Return a fingerprint of the list that is the same on every node."""
+    """Return a fingerprint of a revocation list. Equal lists have the same fingerprint on every
+    node.
+    """
     if not until:
         return _NO_STATE
     text = "".join(f"{name} {seconds}\n" for name, seconds in sorted(until.items()))

@@ -45,7 +45,9 @@ SECRET_BYTES = 32
 """The key size of BLAKE3."""
 
 LIFE_PERIODS = 2
-"""The number of periods in which a ticket is valid: that of its issue, and the next."""
+"""The number of ticket periods for which a ticket is valid: the period in which it was issued, and
+the next.
+"""
 
 _HEAD = struct.Struct(">IH2s")
 _MAC_BYTES = 16
@@ -55,7 +57,9 @@ _MAX_NUMBER = 1 << 16
 
 
 def session_scope(chunk_id: bytes) -> bytes:
-    """Return the scope of a write ticket for this chunk and all others of its session."""
+    """Return the chunk id prefix that a write ticket covers: this chunk, and all others that the
+    same client session creates.
+    """
     return chunk_id[:8]
 
 
@@ -83,8 +87,8 @@ class TicketKeyring:
         return TicketKeys(period=self.period, newest=self.newest, secrets=self.secrets)
 
     def maker(self, name: str) -> Callable[[bytes], bytes]:
-        """Return a function that issues a ticket to the certificate holder `name` for a given
-        scope.
+        """Return a function that issues access tickets to the certificate holder `name`. Its
+        argument is the ticket's scope: a chunk id, or a session's chunk id prefix.
         """
         place = max(0, len(self.secrets) - 2)
         number = self.newest - (len(self.secrets) - 1 - place)
@@ -94,7 +98,8 @@ class TicketKeyring:
         return lambda what: head + _mac(secret, what, rest)
 
     def check(self, ticket: bytes, what: bytes, name: str) -> int:
-        """Verify that `ticket` gives the certificate holder `name` access to the scope `what`.
+        """Verify that `ticket` gives the certificate holder `name` access to `what`, which is a
+        chunk id or a session's chunk id prefix.
 
         :returns: the ticket's period, which the caller now knows to have begun.
         :raises TicketRefused: if the ticket is missing, expired or invalid.

@@ -3,5 +3,6 @@
 import gc
 
 gc.set_threshold(50_000)
-"""New objects between two collections. With Python's 700 a command's imports alone, which come
-after this, set off dozens."""
+"""The number of allocations between two runs of Python's garbage collector. With the default of
+700, a command's imports alone would trigger dozens of runs.
+"""

@@ -25,11 +25,14 @@ FILES = "files"
 IN_GRID = "grid:"
 
 Listed = Callable[[str, str, str], Iterable[str]]
-"""A function from the value of --grid, a folder and a prefix to the matching names in the grid."""
+"""A function that takes the value of --grid, a folder and a prefix, and returns the names in that
+grid folder that start with the prefix.
+"""
 
 
 def complete(words: list[str], commands: dict[str, Any], listed: Listed) -> tuple[bool, list[str]]:
-    """Return whether local files are candidates for the last word, and the other candidates.
+    """Compute the completions of the last word. Return whether the shell should also offer local
+    files, and the list of completions.
 
     :param words: the command line up to the cursor.
     """
@@ -73,8 +76,8 @@ def complete(words: list[str], commands: dict[str, Any], listed: Listed) -> tupl
 
 
 def _kinds(arguments: list[str], values: int) -> set[str]:
-    """Return the possible kinds of the argument after `values` others; a star marks a repeatable
-    one.
+    """Return the kinds of value, such as file or grid path, that the next positional argument can
+    take after `values` have been typed. In `arguments`, a star marks a repeatable argument.
     """
     for number, kind in enumerate(arguments):
         if kind.endswith("*"):
@@ -141,7 +144,7 @@ def _quoted(text: str, quote: str) -> str:
 
 
 def local_paths(current: str) -> list[str]:
-    """Paths on this machine that start with `current`; folders end with a slash."""
+    """Return the paths on this machine that start with `current`. Folders end with a slash."""
     folder, slash, start = current.rpartition("/")
     try:
         with os.scandir(folder + slash or ".") as entries:

@@ -17,13 +17,15 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 
 MAX_FILE_BYTES = 8192
-"""Enough for the largest grid, with host names of the maximum length."""
+"""The number of bytes read from a heads file: enough for the largest grid, with host names of the
+maximum length.
+"""
 
 _ADDRESS = re.compile(r"[!-~]+:[0-9]{1,5}")
 
 
 class KnownHeads:
-    """The latest list of heads that this process or an earlier one received.
+    """The most recent list of head addresses that this process or an earlier run received.
 
     :param files: where the list may be stored, in order of preference. Without files it is kept in
         memory only.
@@ -36,13 +38,14 @@ class KnownHeads:
 
     @classmethod
     def beside(cls, config: str | os.PathLike[str], grid_id: str) -> KnownHeads:
-        """Load the list that belongs to the configuration file `config`."""
+        """Load the head addresses that were saved for the configuration file `config`."""
         folder = os.path.dirname(os.path.realpath(config))
         fallback = os.path.join(_state_folder(), "heads", folder.lstrip("/"))
         return cls([os.path.join(one, f"{grid_id}.heads") for one in (folder, fallback)])
 
     def update(self, addresses: Iterable[str]) -> None:
-        """Replace the list. An empty list is ignored: a head that has just started sends one.
+        """Replace the list of head addresses. An empty list is ignored, because a head that has
+        just started sends one.
 
         The file is written only when the heads change. It is not synced, because that could stall
         the reactor for longer than a lease.
@@ -64,7 +67,9 @@ class KnownHeads:
 
 
 def _state_folder() -> str:
-    """The folder that systemd gives to a service, or else the user's XDG state folder."""
+    """Return the folder for saved files: systemd's state directory for a service, or else the
+    user's XDG state folder.
+    """
     if of_service := os.environ.get("STATE_DIRECTORY"):
         return of_service.partition(":")[0]
     of_user = os.environ.get("XDG_STATE_HOME") or os.path.expanduser("~/.local/state")

@@ -70,7 +70,7 @@ def setting(help: str, *, default: object = dataclasses.MISSING, **rule: Any) ->
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettingKey:
-    """One setting of a form."""
+    """The declaration of one setting: its section, name, type, default and constraints."""
 
     section: str
     name: str
@@ -117,7 +117,7 @@ def flag_name(dotted: str) -> str:
 
 
 def keys(form: type[Any], role: str = "") -> Iterator[SettingKey]:
-    """Yield the settings of `form` that `role` uses, in order."""
+    """Yield, in order, the settings in the dataclass `form` that the service `role` uses."""
     for section, kind in get_type_hints(form).items():
         hints = get_type_hints(kind)
         for field in dataclasses.fields(kind):
@@ -194,7 +194,7 @@ def fill(
     overrides_source: str = "command line",
     role: str = "",
 ) -> F:
-    """Build an instance of `form` from a TOML document and command-line overrides.
+    """Build the settings dataclass `form` from a TOML document and command-line overrides.
 
     :param document: the file's sections.
     :param source: the name of the file in error messages.

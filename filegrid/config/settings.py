@@ -89,7 +89,7 @@ class GridSettings:
     )
     ticket_seconds: int = setting(
         "if grants are in use, how long a client may access a file's chunks before the heads "
-        "check its permissions again; it can take up to twice as long",
+        "check its permissions again; a removed permission can last up to twice as long",
         default=300,
         minimum=1,
         maximum=DAY_SECONDS,
@@ -109,7 +109,8 @@ class ElectionSettings:
         roles=HEAD + HEALTH,
     )
     priority: int = setting(
-        "a head with a higher priority than the leader takes over gracefully once it has caught up",
+        "this head's preference for leadership; a head whose priority exceeds the current "
+        "leader's takes over gracefully once its log has caught up",
         default=0,
         minimum=0,
         maximum=1000,
@@ -129,15 +130,16 @@ class HealthSettings:
         roles=HEALTH,
     )
     silent_seconds: float = setting(
-        "how long the leader may be unresponsive before it is declared unfit; allow several "
-        "probes, so that one can be lost",
+        "how long the leader may be unresponsive before the health nodes declare it unfit to "
+        "lead; allow several probes, so that one can be lost",
         default=0.7,
         minimum=0.1,
         maximum=60,
         roles=HEALTH,
     )
     stuck_seconds: float = setting(
-        "how long the leader's disk may hang, or its log stall, before it is declared unfit",
+        "how long the leader's disk may hang, or its log stall, before the health nodes declare "
+        "it unfit to lead",
         default=3.0,
         minimum=0.5,
         maximum=600,
@@ -413,8 +415,8 @@ def flags(role: str) -> Iterator[tuple[str, str, object, str]]:
 
 
 def shared(settings: Settings) -> dict[str, str]:
-    """Return a head's grid-wide, non-default settings by ``section.key``, for new nodes to
-    adopt.
+    """Return a head's grid-wide settings that differ from their defaults, keyed by ``section.key``.
+    Nodes that join the grid adopt them.
     """
     found = {}
     for key in keys(Settings, "head"):
@@ -425,9 +427,10 @@ def shared(settings: Settings) -> dict[str, str]:
 
 
 def _check_consistency(settings: Settings, source: str) -> None:
-    """Check the constraints that involve more than one value."""
+    """Check the constraints that relate several settings to each other."""
     chunk = settings.chunk
-    # If dead_seconds is the shorter, a silent server skips the suspect state.
+    # If dead_seconds is below suspect_seconds, a silent server is declared dead without first being
+    # suspect.
     silence_seconds = min(chunk.suspect_seconds, chunk.dead_seconds)
     if chunk.heartbeat_seconds >= silence_seconds:
         raise InvalidRequest(

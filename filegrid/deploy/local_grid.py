@@ -59,7 +59,7 @@ class _Starting:
 
 
 class LocalGrid:
-    """The local grid whose home is `folder`. Its methods block.
+    """A grid whose nodes all run on this machine, from the home folder `folder`. Its methods block.
 
     :param twistd: the command that starts a node.
     """

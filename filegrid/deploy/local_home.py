@@ -65,7 +65,7 @@ class Shape:
             self.settings.setdefault("grid.min_replicas", "1")
 
     def check(self) -> None:
-        """Raise InvalidRequest if this shape is not valid."""
+        """Raise InvalidRequest if the node counts, ports or settings are invalid."""
         if not 1 <= self.heads <= MAX_HEADS or self.heads % 2 == 0:
             raise InvalidRequest(
                 "invalid number of heads",
@@ -114,8 +114,8 @@ class Home:
     created: bool = False
     """Whether the namespace has been created. It must never be created a second time (R1)."""
     gateways: dict[str, int] = field(default_factory=dict)
-    """The gateways' ports by name. They are not part of the shape, because their number can
-    change.
+    """The gateways' ports by name. They are kept outside :class:`Shape`, because the number of
+    gateways can change after the grid is created.
     """
 
 
@@ -191,6 +191,8 @@ def check_same(home: Home, given: Mapping[str, object], settings: Mapping[str, s
 
 
 def settings_of(texts: Mapping[str, str]) -> dict[str, Toml]:
-    """Parse setting values that :func:`check_overrides` has already validated."""
+    """Convert setting values from text to their types. :func:`check_overrides` must have validated
+    them.
+    """
     known = {key.dotted: key for key in keys(Settings)}
     return {dotted: parse_text(known[dotted], text) for dotted, text in texts.items()}

@@ -44,7 +44,10 @@ _KEY = "joining.pem"
 
 
 class JoinedHome:
-    """A new member's home. It is prepared first, so that a local error wastes no invitation.
+    """The home folder of a node or user that is joining a grid.
+
+    The folder is checked before the grid is contacted, so that a local error does not use up the
+    invitation.
 
     :param address: the node's advertised address, or None to choose one.
     :param heads: the addresses of the grid's heads.
@@ -87,7 +90,8 @@ class JoinedHome:
         self.key = self._load_key()
 
     def fill(self, enrolled: Enrolled) -> list[str]:
-        """Write all files. The certificate comes last, so that an interrupted call can be repeated.
+        """Write the new member's certificates and configuration. Its own certificate is written
+        last, so that an interrupted call can be repeated.
 
         :returns: the command that the user should run next.
         """
@@ -152,8 +156,8 @@ class JoinedHome:
         }
 
     def _load_key(self) -> Key:
-        """Load the key of an earlier attempt, whose reply may have been lost, or generate a new
-        one.
+        """Load the private key of an earlier attempt to join, whose reply may have been lost, or
+        generate a new key.
         """
         file = self._folder / _KEY
         try:
@@ -210,8 +214,8 @@ def _add_health_peer(peers: Sequence[str], peer: Peer) -> list[str]:
 
 
 def _make_data(settings: Settings, identity: Identity) -> None:
-    """Create the data folders as --create would. From then on, an empty one is an unmounted
-    disk.
+    """Create a chunk server's data folders, as --create would. From then on, an empty data folder
+    is treated as an unmounted disk.
     """
     for path in (settings.node.data, *settings.node.disks):
         DataFolder.open(

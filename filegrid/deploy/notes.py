@@ -1,4 +1,4 @@
-"""Remarks for the operator while a home folder is set up."""
+"""Print messages for the operator while a home folder is set up."""
 
 from __future__ import annotations
 
@@ -6,5 +6,5 @@ import sys
 
 
 def note(text: str) -> None:
-    """Print a remark on standard error."""
+    """Print a message for the operator to standard error."""
     print(text, file=sys.stderr)

@@ -30,7 +30,9 @@ _NOT_COPIED = ("tmp", "quarantine", "lock")
 """The entries of a chunk server's data folder that are not carried over."""
 
 _SEALED = "chunks"
-"""The folder whose files are immutable."""
+"""The subfolder of a chunk server's data folder whose files are immutable, and can therefore be
+hard-linked.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +79,9 @@ class PreviousHome:
 
     @property
     def shape(self) -> Shape:
-        """The shape for the new grid: that of the old one, as far as it is known."""
+        """The node counts and settings for the new grid: those of the old grid, as far as they are
+        known.
+        """
         if self.home is not None:
             return self.home.shape
         tails = [name.removeprefix("chunk-") for name in self.chunk_servers]
@@ -100,7 +104,8 @@ class PreviousHome:
 
     @property
     def highest_lineage(self) -> int:
-        """The highest lineage that any chunk server has accepted commands from (R12).
+        """The highest lineage that any chunk server has accepted commands from (R12). The lineage
+        is a number that each restore or rebuild of the grid increments.
 
         :raises IntegrityError: if a fence file is damaged.
         """
@@ -115,7 +120,8 @@ class PreviousHome:
 
     @property
     def had_grants(self) -> bool:
-        """Whether any chunk server required tickets when it last ran.
+        """Whether the old grid restricted access with grants, judging by whether any chunk server
+        required access tickets when it last ran.
 
         :raises IntegrityError: if a ticket key file is damaged.
         """
@@ -176,8 +182,8 @@ class PreviousHome:
                 settings.write_text(write_toml(document), encoding="utf-8")
 
     def _copy_disks(self, settings: str) -> list[str]:
-        """Link or copy each additional disk of a chunk server into a new folder, and return
-        those.
+        """Link or copy each additional disk of a chunk server into a new folder, and return the
+        paths of the new folders.
         """
         from filegrid.config.settings import load
 

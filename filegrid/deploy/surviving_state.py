@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 
 MetadataSource: TypeAlias = tuple[BackupHeader, Callable[[int, int], bytes]]
-"""A verified backup, or a head's state presented as one: its header, and a function that reads
-(length, offset). Offsets include the header page.
+"""A verified backup, or a surviving head's metadata database presented as a backup: its header, and
+a function that reads (length, offset). Offsets include the header page.
 """
 
 
@@ -66,7 +66,8 @@ def stored_revocations(folders: Iterable[Path]) -> list[Revocation]:
 
 
 def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[MetadataSource]:
-    """Return the state of each surviving head, those that lost the fewest inline files first.
+    """Return the metadata database of each surviving head, ordered by the number of inline files
+    that it has lost, fewest first.
 
     :param scratch: an empty folder that receives copies of the heads' data.
     """
@@ -89,7 +90,9 @@ def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[MetadataSource]:
 
 
 def _read(state: Path, length: int, offset: int) -> bytes:
-    """Read a head's state at backup offsets, which include a header page."""
+    """Read from a head's metadata database as if it were a backup file, whose offsets include a
+    header page.
+    """
     with state.open("rb") as file:
         file.seek(offset - HEADER_BYTES)
         return file.read(length)

@@ -187,7 +187,7 @@ class Connection:
         self._transfer_left = 0
 
     def bytes_to_send(self) -> list[bytes | memoryview]:
-        """Take all queued output, in order."""
+        """Return the bytes that are queued for the peer, in order, and clear the queue."""
         outgoing, self._outgoing = self._outgoing, []
         return outgoing
 
@@ -246,7 +246,7 @@ f"connection ({self._state.value})")  # fmt: skip
         return call_id
 
     def tell(self, request: Message) -> None:
-        """Queue one of :data:`ONE_WAY` as a call without an id, which gets no reply."""
+        """Queue a one-way request (see :data:`ONE_WAY`), which has no call id and gets no reply."""
         self._send_in(_CALL_TAG, wire.Call(), _REQUEST_TAG, request)
 
     def ask(self) -> None:
@@ -292,7 +292,7 @@ f"connection ({self._state.value})")  # fmt: skip
         self._outgoing.extend(piece for piece in pieces if piece)
 
     def fail(self, error: GridError) -> None:
-        """Queue the error for which this end is closing the connection."""
+        """Mark the connection as closed, and queue a frame that reports `error` to the peer."""
         if self._state is not _State.CLOSED:
             self._state = _State.CLOSED
             self._send(wire.Frame(fault=to_fault(error)))
@@ -307,7 +307,7 @@ f"connection ({self._state.value})")  # fmt: skip
         tags: dict[str, bytes],
         content: Message | SerializedRequest,
     ) -> int:
-        """Queue a frame whose envelope has `content` as its last field.
+        """Queue a call or reply frame, with `content` appended to `envelope` as its last field.
 
         The content may be megabytes long, so it is never copied into the envelope.
 

@@ -37,7 +37,9 @@ _LENGTH = struct.Struct(">I")
 
 
 class Plane(Enum):
-    """The purpose of a connection, which sets its header limit and whether frames have bodies."""
+    """The kind of a connection: control messages or chunk data. It determines the header size
+    limit, and whether frames have bodies.
+    """
 
     CONTROL = "control"
     DATA = "data"
@@ -69,7 +71,8 @@ def tag(field_number: int) -> bytes:
 
 @lru_cache(maxsize=1024)
 def embed(tag: bytes, length: int) -> bytes:
-    """Return the prefix that makes the next `length` bytes a field of the preceding message.
+    """Return the protobuf tag and length that make the next `length` bytes a field of the preceding
+    message.
 
     Source: https://protobuf.dev/programming-guides/encoding/, "Length-Delimited Records".
     """

@@ -35,8 +35,8 @@ class ServiceOptions(usage.Options):
             pid_file.prepare(self.parent, self._name())
 
     def _name(self) -> str:
-        """Return the node's name. Invalid settings are reported later, when the service is
-        built.
+        """Return the node's name, or the service's name if the settings are invalid. That error is
+        reported later, when the service is built.
         """
         try:
             return self.settings().node.name

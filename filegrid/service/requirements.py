@@ -12,10 +12,14 @@ import sys
 from filegrid.errors import GridError
 
 MIN_SQLITE = (3, 26)
-"""The release in RHEL 8. It has no RETURNING, no UPDATE FROM and at most 999 bound variables."""
+"""The oldest supported SQLite, which is that of RHEL 8. It has no RETURNING, no UPDATE FROM and at
+most 999 bound variables.
+"""
 
 _OS_FUNCTIONS = ("fdatasync", "posix_fadvise", "posix_fallocate", "pwritev")
-"""Python has these only if the C library that it was built with has them."""
+"""The functions of :mod:`os` that services require. Python has them only if the C library that it
+was built with does.
+"""
 
 
 def check_system() -> None:

@@ -1,4 +1,5 @@
-"""A node's durable ballot: the highest epoch that it took part in, and its vote in that epoch.
+"""A node's stored election ballot: the highest epoch (election term) that it took part in, and its
+vote in that epoch.
 
 ====== ====== ==============================================================
 offset length content
@@ -71,7 +72,7 @@ class BallotFile:
         """Read the ballot at startup, and durably record the lease duration that this node may
         grant.
 
-        The next start needs that duration to know how long it must abstain (R5).
+        After a restart, the node must not vote until any lease of that duration has expired (R5).
 
         :raises DiskFailed: if the file cannot be read or written. See :meth:`read` for other
             errors.

@@ -25,7 +25,9 @@ RETRY_SECONDS = 1.0
 """The retry delay after running out of descriptors or threads."""
 
 RETURN_SECONDS = 5.0
-"""The retry delay for a rejected client. It is longer because each attempt costs a handshake."""
+"""The retry delay for a client that was rejected for lack of descriptors. It is longer than
+RETRY_SECONDS because each attempt costs a TLS handshake.
+"""
 
 _USERS = frozenset({Role.CLIENT, Role.OPERATOR, Role.INVITED})
 
@@ -66,7 +68,8 @@ def no_thread(error: RuntimeError) -> Busy:
 
 
 def check_reserve(number: int, limit: int, peer: Identity | None = None) -> None:
-    """Check that an accepted connection is not using a reserved descriptor.
+    """Check that an accepted connection has not taken one of the high file descriptors that are
+    reserved for files and for the grid's own nodes.
 
     :param number: the connection's file descriptor.
     :param limit: the limit on open files.

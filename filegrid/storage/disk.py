@@ -1,6 +1,6 @@
 """The real file system, and helpers that work on any :class:`filegrid.runtime.Disk`.
 
-:class:`RealDisk` implements the interface with system calls, and
+:class:`RealDisk` implements the interface with system calls, and the module
     :mod:`filegrid.simulation.machine.disk` simulates it.
 """
 
@@ -24,8 +24,8 @@ _MAX_PIECES: int = os.sysconf("SC_IOV_MAX")
 """The most buffers per pwritev call. More would fail with EINVAL."""
 
 MIN_INODES = 64
-"""With fewer free inodes, a file system counts as full. Logs, fence updates and removals need
-inodes as well as space (R22).
+"""The number of free inodes below which a file system counts as full. Logs, fence updates and
+removals need inodes as well as space (R22).
 """
 
 # Python builds for an old C library, such as conda-forge's, lack the flags of preadv2 and pwritev2.
@@ -339,7 +339,8 @@ def read_file(disk: Disk, path: str) -> bytes:
 
 
 def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> bytes:
-    """Return a file's durable contents (see :meth:`Disk.settle`).
+    """Return a file's contents as they are on disk, bypassing the page cache (see
+    :meth:`Disk.settle`).
 
     After a failed sync, some kernels return zeros for the unwritten data and others an error. If
     the page cache has the whole file but the disk does not, the file is therefore rewritten.
@@ -365,7 +366,8 @@ def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> byt
 
 
 def try_to_write(disk: Disk, folder: str, length: int = 1) -> None:
-    """Check that a folder accepts a file of `length` bytes. Nothing else reveals a full quota.
+    """Check that a folder accepts a file of `length` bytes by writing one. Only a write reveals an
+    exhausted disk quota.
 
     :raises OSError: if the write fails.
     """

@@ -151,7 +151,9 @@ class _Demo:
                     raise IntegrityError("the downloaded file differs from the original", file.name)
 
     def _leader(self, client: Any, other_than: str | None = None) -> str:
-        """Wait for a leader and return its name. During an election, the status names none."""
+        """Wait for a leader and return its name. During an election, the grid's status has no
+        leader.
+        """
         deadline_at = time.monotonic() + _TIMEOUT_SECONDS
         while (leader := client.status()["leader"]) in (None, other_than):
             if time.monotonic() > deadline_at:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 ENROLL_SECONDS = 30.0
 
 MAX_CLOCK_SKEW_SECONDS = 60
-"""The largest clock difference that causes no warning."""
+"""The largest difference between this machine's clock and the grid's that causes no warning."""
 
 
 _Address = partial(click.option, "--address", metavar="HOST:PORT")
@@ -122,7 +122,9 @@ def create(name: str, home: Path, address: str, settings: tuple[str, ...]) -> No
 
 
 def _enroll(invitation: Invitation, joined: JoinedHome) -> Enrolled:
-    """Request a certificate, authenticating with a temporary copy of the invitation's own."""
+    """Request a certificate from the heads, authenticating with the certificate in the
+    invitation.
+    """
     from filegrid.client.tools.enrollment import enroll
 
     with TemporaryDirectory() as folder:

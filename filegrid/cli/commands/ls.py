@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from filegrid.client.stat import Stat
 
 PAGE = 1000
-"""The number of entries whose columns are aligned together."""
+"""The number of consecutive entries of a listing whose columns are aligned together."""
 
 
 @click.command()

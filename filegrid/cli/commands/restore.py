@@ -68,7 +68,9 @@ first_head_option = click.option(
 
 
 def start_advice(home: Path, head: str) -> str:
-    """Return the next step after a restore or a rebuild, as the end of a sentence."""
+    """Return the words that follow "Start" in the advice on how to start a restored or rebuilt
+    grid.
+    """
     from filegrid.deploy.local_home import load_home
 
     if head in load_home(home).ports:
@@ -125,7 +127,9 @@ def restore(file: Path | None, home: Path, old: Path, head: str) -> None:
 
 
 def warn_about_grants(previous_home: PreviousHome) -> None:
-    """Warn that recent grants may be lost, and that removed ones may be back."""
+    """Warn that a recovered grid may lack recent permission grants, and may again have grants that
+    were removed.
+    """
     if previous_home.had_grants:
         note(
             "This grid used grants, and the latest changes to them may be lost. Review "
@@ -165,7 +169,9 @@ def _newest(previous_home: PreviousHome, home: Path, scratch: Path) -> MetadataS
 def _create_head(
     folder: Path, backup: MetadataSource, previous_home: PreviousHome, home: Path
 ) -> int:
-    """Create a head's data folder from a backup, and return the new lineage."""
+    """Create a head's data folder from a backup, and return the grid's new lineage, a number that
+    each recovery increments.
+    """
     from filegrid.head.recovery.lineage import NewLineage, begin_lineage, open_image
     from filegrid.storage.disk import RealDisk
 

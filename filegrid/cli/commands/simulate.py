@@ -45,7 +45,7 @@ FAULT_ALIASES = {
     "exhaust-fds-head": "starve-head",
     "exhaust-fds-chunk": "starve-chunk",
 }
-"""Descriptive names that --faults accepts in addition to the simulator's own."""
+"""Descriptive fault names that --faults accepts, mapped to the simulator's own names."""
 
 _FAULTS_HELP = (
     "Inject only these kinds of fault. An unknown name lists them all. Aliases: {}.".format(
@@ -54,7 +54,7 @@ _FAULTS_HELP = (
 )
 
 _NOT_REPEATED = ("seeds", "strikes", "jobs", "shrinks", "shrink_seconds", "as_json")
-"""Options that the command for repeating a run replaces or does not need."""
+"""The options that are not copied into the printed command line that repeats a failed run."""
 
 
 class Seeds(click.ParamType):  # type: ignore[type-arg]  # generic only since click 8.3
@@ -219,7 +219,8 @@ def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int
 
     The time limit and Ctrl-C both end the search with the best result so far.
 
-    :returns: the numbers of the faults, or None if the run needs all that its seed draws.
+    :returns: the numbers of the faults, or None if no subset of the seed's faults was found to
+        break the invariant.
     """
     from filegrid.simulation.faults.scenario import fault_numbers
     from filegrid.simulation.shrinking import shrink

@@ -199,7 +199,9 @@ def server_row(server: dict[str, Any]) -> tuple[str, ...]:
 
 
 def verified(server: dict[str, Any]) -> str:
-    """Describe a server's scrub progress: its oldest verification, or its unverified replicas."""
+    """Describe a chunk server's scrub progress: the number of replicas that were never verified, or
+    else the time of the oldest verification.
+    """
     scrub = server["scrub"]
     if scrub["never_verified"]:
         return f"{scrub['never_verified']} pending"

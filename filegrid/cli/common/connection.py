@@ -88,7 +88,7 @@ class Failures:
         note(error_line(error))
 
     def leave_out(self, error: GridError) -> None:
-        """Record a skipped file, to be reported at the end where it will be noticed."""
+        """Record a skipped file, to be reported when the command ends, where it will be noticed."""
         self._left_out.append(error)
 
     def report_skipped(self, *, as_failures: bool = True) -> None:
@@ -113,8 +113,8 @@ def for_each_path(
 ) -> None:
     """Call `work` for every path, continuing after failures.
 
-    :param option: an error class, and advice naming a command option that replaces that error's
-        own.
+    :param option: an error class, and the advice that replaces the advice of such errors. It names
+        the command option that avoids the error.
     """
     failures = Failures()
     for path in paths:

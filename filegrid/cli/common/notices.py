@@ -33,7 +33,7 @@ def start_notices(grid: Grid) -> None:
 
 
 async def explain_wait(client: GridClient) -> None:
-    """After a short delay, print why the grid is not answering, if it is not."""
+    """Wait briefly, and then print the reason if the grid is unreachable or has no leader."""
     from filegrid.client.core.retry import RetryBudget
     from filegrid.protocol.wire import head_pb2
 

@@ -17,7 +17,9 @@ if TYPE_CHECKING:
     from filegrid.client.tree import TransferReport, Usage
 
 SPEED_SECONDS = 10.0
-"""The window for the average speed. A shorter one makes the estimate jump with each large file."""
+"""The period over which the transfer speed is averaged. With a shorter period, the estimate would
+jump with each large file.
+"""
 
 MIN_SECONDS = 1.0
 """The time before a speed is shown. Until then, it would only measure socket buffers filling."""
@@ -47,7 +49,9 @@ class ProgressCounter:
         self._files_done += 1
 
     def counted(self, total: Usage) -> None:
-        """Record the final total. It grows only if files are added during the transfer."""
+        """Record the transfer's total files and bytes once counting has finished. The total then
+        grows only if files are added during the transfer.
+        """
         self._total = total
 
     @property
@@ -77,7 +81,7 @@ class ProgressCounter:
         return ", ".join(parts)
 
     def _speed(self) -> float | None:
-        """Return the recent speed in bytes per second, or None if it is too early to tell."""
+        """Return the recent speed in bytes per second, or None during the first MIN_SECONDS."""
         now = self._now()
         self._samples.append((now, self._bytes_moved))
         while len(self._samples) > 2 and now - self._samples[1][0] >= SPEED_SECONDS:

@@ -1,4 +1,6 @@
-"""List and stat paths over the quick connection, falling back to the full client."""
+"""List and stat paths over a lightweight connection to the leader, falling back to the full
+client.
+"""
 
 from __future__ import annotations
 

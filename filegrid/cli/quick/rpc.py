@@ -33,16 +33,19 @@ from filegrid.config.known_heads import KnownHeads
 from filegrid.errors import Blame, GridError, from_fault
 
 TIMEOUT_SECONDS = 1.0
-"""The limit for one request. A busy leader answers sooner; after this the full client takes
-over.
+"""The timeout of one request. Even a busy leader answers sooner. After it, the request is repeated
+with the full client.
 """
 
 CONNECT_SECONDS = 0.25
-"""The limit for connecting to one head, so that an unreachable one leaves time for the others."""
+"""The timeout for connecting to one head, so that an unreachable head leaves time for the
+others.
+"""
 
 LONG_VALID_SECONDS = 8 * 86400
-"""The minimum remaining life of the certificate. The full client warns about and renews one that
-expires sooner, or that is in the last 40 % of its life.
+"""The minimum remaining validity of a certificate that the quick client uses. A certificate that
+expires sooner, or is in the last 40% of its life, is left to the full client, which warns about it
+and renews it.
 """
 
 _LAST_PART = 0.4
@@ -71,7 +74,7 @@ class LeaderConnection:
     :param timeout_seconds: the full client's timeout; None uses the configured one.
     :param strict: also refuse an invalid configuration or a certificate that expires soon, so that
         the full client reports them.
-    :raises Unusual: if the configuration or the certificate cannot be used.
+    :raises NeedsFullClient: if the configuration or the certificate cannot be used.
     """
 
     def __init__(
@@ -104,7 +107,7 @@ class LeaderConnection:
         :param request: the number of the call's field that holds the encoded message `wanted`.
         :param answer: the number of the reply's field to return.
         :raises GridError: if the leader rejects the request.
-        :raises Unusual: if no head gives a final answer in time.
+        :raises NeedsFullClient: if no head gives a final answer in time.
         """
         deadline_at = time.monotonic() + self._timeout_seconds
         frame_out = framed(call(request, wanted, self._timeout_seconds))
@@ -164,7 +167,9 @@ class LeaderConnection:
                 self._remember(heads)
 
     def _remember(self, heads: bytes) -> None:
-        """Store the addresses of a ``CurrentHeads`` message, if a file can be written."""
+        """Save the head addresses in a ``CurrentHeads`` message for later runs, ignoring write
+        errors.
+        """
         addresses = [value for number, value in fields(heads) if number == 1]
         with suppress(OSError):
             self._known_heads.update(one.decode() for one in addresses if isinstance(one, bytes))
@@ -229,8 +234,8 @@ def _address(text: str) -> Address:
 
 
 def _raise_caller_error(fault: bytes) -> None:
-    """Raise the error encoded in `fault` if it is the caller's, because a retry cannot help
-    then.
+    """Raise the error encoded in `fault` if the request itself caused it, because a retry cannot
+    succeed then.
     """
     from filegrid.protocol.wire.values_pb2 import Fault
 
