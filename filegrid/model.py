@@ -282,7 +282,7 @@ class Address:
         """
         host, colon, port = text.rpartition(":")
         if ":" in host and not host.startswith("["):
-            _check_bare(text, host, port)
+            _check_unbracketed_ipv6(text, host, port)
         host = host.removeprefix("[").removesuffix("]")
         if not colon or not host or not port.isascii() or not port.isdigit() or int(port) > 65535:
             raise InvalidRequest("expected an address of the form HOST:PORT", text or "''")
@@ -298,7 +298,7 @@ class Address:
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
-def _check_bare(text: str, host: str, port: str) -> None:
+def _check_unbracketed_ipv6(text: str, host: str, port: str) -> None:
     """Check an IPv6 address without brackets, whose last group could be mistaken for a port.
 
     It is accepted if the host is a complete IPv6 address and the port is at least 1024.
@@ -415,7 +415,7 @@ class Identity:
     valid_from: int = field(default=0, compare=False)
 
     @classmethod
-    def named_by(cls, uris: Sequence[str], valid_from: int) -> Identity:
+    def from_uris(cls, uris: Sequence[str], valid_from: int) -> Identity:
         """Build an identity from the URIs in a certificate.
 
         :raises NotPermitted: unless the URIs name exactly one role in a grid.

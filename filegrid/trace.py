@@ -70,9 +70,9 @@ class Trace:
         """
         self._notes.append((node, call, seconds, spent))
         if len(self._notes) > MAX_NOTES:
-            self._summed()
+            self._aggregate()
 
-    def own_seconds(self, seconds: float) -> float:
+    def active_seconds(self, seconds: float) -> float:
         """Return the request's duration, `seconds`, minus the time spent waiting for the caller or
         for other nodes.
         """
@@ -81,7 +81,7 @@ class Trace:
     def spent(self, seconds: float) -> Spent:
         """Return the timing report for a request that took `seconds`."""
         found = Spent(microseconds=round(seconds * _MICRO))
-        for (node, name), one in sorted(self._summed().items(), key=lambda one: -one[1].seconds):
+        for (node, name), one in sorted(self._aggregate().items(), key=lambda one: -one[1].seconds):
             microseconds = round(one.seconds * _MICRO)
             if not node:
                 found.parts.add(name=name, microseconds=microseconds)
@@ -96,7 +96,7 @@ class Trace:
                 )
         return found
 
-    def _summed(self) -> dict[tuple[str, str], _Sum]:
+    def _aggregate(self) -> dict[tuple[str, str], _Sum]:
         """Aggregate the timings by (node, call), or by ("", phase) for local phases."""
         sums = self._sums = self._sums or {}
         for node, name, seconds, spent in self._notes:

@@ -16,7 +16,7 @@ from filegrid.errors import Busy, DiskFailed, GridError
 from filegrid.model import Chunk
 from filegrid.runtime import Disk
 from filegrid.storage.data_folder import NODE_FILE, DataFolder
-from filegrid.storage.disk import grid_errors, read_file, try_to_write
+from filegrid.storage.disk import check_writable, grid_errors, read_file
 
 
 class Condition(Enum):
@@ -129,7 +129,7 @@ class Volume:
         """Probe with a small write that reserves `length` bytes. Return the error, if any."""
         try:
             with grid_errors(self.path):
-                try_to_write(self._disk, self.path, max(1, length))
+                check_writable(self._disk, self.path, max(1, length))
         except Busy:
             return self._write_error
         except GridError as error:

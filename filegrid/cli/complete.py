@@ -24,13 +24,15 @@ FILES = "files"
 
 IN_GRID = "grid:"
 
-Listed = Callable[[str, str, str], Iterable[str]]
+NameLister = Callable[[str, str, str], Iterable[str]]
 """A function that takes the value of --grid, a folder and a prefix, and returns the names in that
 grid folder that start with the prefix.
 """
 
 
-def complete(words: list[str], commands: dict[str, Any], listed: Listed) -> tuple[bool, list[str]]:
+def complete(
+    words: list[str], commands: dict[str, Any], listed: NameLister
+) -> tuple[bool, list[str]]:
     """Compute the completions of the last word. Return whether the shell should also offer local
     files, and the list of completions.
 
@@ -88,7 +90,7 @@ def _kinds(arguments: list[str], values: int) -> set[str]:
     return set()
 
 
-def _paths(current: str, grid: str, listed: Listed) -> list[str]:
+def _paths(current: str, grid: str, listed: NameLister) -> list[str]:
     if not current.startswith("/"):
         return [] if current else ["/"]
     folder, _, start = current.rpartition("/")

@@ -414,7 +414,7 @@ def flags(role: str) -> Iterator[tuple[str, str, object, str]]:
             yield alias, flag_name(alias), default, f"an alias of {key.dotted}"
 
 
-def shared(settings: Settings) -> dict[str, str]:
+def grid_wide_settings(settings: Settings) -> dict[str, str]:
     """Return a head's grid-wide settings that differ from their defaults, keyed by ``section.key``.
     Nodes that join the grid adopt them.
     """

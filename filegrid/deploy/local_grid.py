@@ -152,7 +152,7 @@ class LocalGrid:
                 if self._process(name) is None:
                     starting.append(self._launch(name, create=create))
             for one in starting:
-                failed = self._started(one)
+                failed = self._wait_for_daemon(one)
                 if failed is not None:
                     self._not_started[one.node] = failed
         except BaseException:
@@ -184,7 +184,7 @@ class LocalGrid:
             with contextlib.suppress(psutil.NoSuchProcess):
                 process.send_signal(signal.SIGTERM)
                 process.send_signal(signal.SIGCONT)  # a paused process cannot exit
-        self._wait_gone(found, timeout_seconds)
+        self._wait_for_exit(found, timeout_seconds)
 
     def kill(self, name: str) -> None:
         """Send SIGKILL to a node, and wait until it exits."""
@@ -194,7 +194,7 @@ class LocalGrid:
             return
         with contextlib.suppress(psutil.NoSuchProcess):
             process.kill()
-        self._wait_gone({name: process}, STOP_SECONDS)
+        self._wait_for_exit({name: process}, STOP_SECONDS)
 
     def down(self) -> None:
         """Stop all nodes cleanly. The heads go last, because the other nodes report to them."""
@@ -293,7 +293,7 @@ class LocalGrid:
         data = self.folder / "nodes" / node
         return not (data.exists() and any(data.iterdir()))
 
-    def _started(self, starting: _Starting) -> Unavailable | None:
+    def _wait_for_daemon(self, starting: _Starting) -> Unavailable | None:
         """Wait until twistd has daemonized. Return the error if it failed, or None."""
         node, process = starting.node, starting.process
         try:
@@ -327,7 +327,7 @@ class LocalGrid:
         except FileNotFoundError:
             return ""
 
-    def _wait_gone(self, found: Mapping[str, psutil.Process], timeout_seconds: float) -> None:
+    def _wait_for_exit(self, found: Mapping[str, psutil.Process], timeout_seconds: float) -> None:
         deadline_at = time.monotonic() + timeout_seconds
         for name, process in found.items():
             while self._process(name) is not None or _is_alive(process):

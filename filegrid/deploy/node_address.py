@@ -40,7 +40,7 @@ def listen_for(address: Address) -> Address:
     This is the wildcard address if `address` is a host name, which may resolve differently on this
     machine, or if it belongs to another machine that forwards connections.
     """
-    if _is_ours(address.host):
+    if _is_local_host(address.host):
         return address
     return Address("::" if _is_v6(address.host) else "0.0.0.0", address.port)
 
@@ -59,7 +59,7 @@ def _own_host(heads: Sequence[Address]) -> str:
     )
 
 
-def _is_ours(host: str) -> bool:
+def _is_local_host(host: str) -> bool:
     try:
         if host != "localhost":
             ipaddress.ip_address(host)

@@ -169,7 +169,7 @@ class PreviousHome:
         Call this after :meth:`copy_settings`.
         """
         for name, path in self.chunk_servers.items():
-            _inherit(path, target / "nodes" / name)
+            _clone_data_folder(path, target / "nodes" / name)
         for settings in sorted((target / "etc").glob("*.toml")):
             if settings.stem in self.gateways:
                 continue  # a gateway has no data
@@ -191,7 +191,7 @@ class PreviousHome:
         for disk in load(self.folder / "etc" / settings, Role.CHUNK.value).node.disks:
             if os.path.exists(disk / NODE_FILE):  # noqa: PTH110 - Path's raises where reading fails
                 self.made.append(_folder_beside(disk))
-                _inherit(disk, self.made[-1])
+                _clone_data_folder(disk, self.made[-1])
                 left.append(str(self.made[-1]))
             else:
                 note(f"warning: {disk}: skipped because the disk is missing")
@@ -217,11 +217,11 @@ def _data_folders(nodes: Path) -> Iterator[tuple[str, tuple[str, Path]]]:
                 f"the folder's name does not match its owner, {role} {name}", str(file)
             )
         if role == Role.CHUNK.value:
-            _refuse_used(file.parent)
+            _require_unlocked(file.parent)
             yield name, (grid_id, file.parent)
 
 
-def _refuse_used(folder: Path) -> None:
+def _require_unlocked(folder: Path) -> None:
     """Raise InvalidRequest if a process has this data folder locked."""
     lock = folder / "lock"
     try:
@@ -233,7 +233,7 @@ def _refuse_used(folder: Path) -> None:
         ) from None
 
 
-def _inherit(source: Path, target: Path) -> None:
+def _clone_data_folder(source: Path, target: Path) -> None:
     """Durably link or copy a chunk server's data folder."""
     target.mkdir(mode=0o700, parents=True, exist_ok=True)
     for entry in sorted(source.iterdir(), key=Path.is_dir):  # identity files first

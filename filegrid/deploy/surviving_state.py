@@ -107,7 +107,7 @@ def newest_backup(
         if not version.whole:
             continue
         try:
-            read = _reading(version, stores)
+            read = _version_reader(version, stores)
             header = verify(read, f"backup {version.content_id.hex()}")
         except GridError as error:
             note(f"skipped: {error}")
@@ -117,7 +117,7 @@ def newest_backup(
     return best
 
 
-def _reading(version: SalvagedVersion, stores: list[Store]) -> Callable[[int, int], bytes]:
+def _version_reader(version: SalvagedVersion, stores: list[Store]) -> Callable[[int, int], bytes]:
     """Return a function that reads a complete file version from verified replicas.
 
     :raises GridError: if a chunk has no good replica.

@@ -22,7 +22,7 @@ from filegrid.net.known_heads import remembered_heads
 from filegrid.runtime import Disk, Runtime
 from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.data_folder import REJOIN_ADVICE, DataFolder
-from filegrid.storage.disk import read_settled
+from filegrid.storage.disk import read_durable
 
 MAX_WAL_BYTES = 128 * 1024 * 1024
 """The largest SQLite write-ahead log that is rewritten from memory at startup, which takes three
@@ -143,7 +143,7 @@ def _make_wal_durable(disk: Disk, path: str) -> None:
     if is_long:
         disk.settle(path)
     else:
-        read_settled(disk, path, lambda _: True)
+        read_durable(disk, path, lambda _: True)
 
 
 def _has_voters(log: Journal, namespace: Namespace) -> bool:

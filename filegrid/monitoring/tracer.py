@@ -72,7 +72,7 @@ class Tracer:
             return None
         spent = trace.spent(seconds)
         if is_long:
-            own_seconds = trace.own_seconds(seconds) - trace.moved_bytes / SLOW_BYTES
+            own_seconds = trace.active_seconds(seconds) - trace.moved_bytes / SLOW_BYTES
             if own_seconds >= self.slow_seconds:
                 self._log_slow(trace, what, who, spent)
         trace.over = True

@@ -103,7 +103,7 @@ class ReactorThreads:
         try:
             return measured(part, run, work, *args)
         except RuntimeError as error:  # a thread could not be started, so the work did not run
-            return fail(descriptors.no_thread(error))
+            return fail(descriptors.thread_limit_error(error))
 
 
 class _Lane:
@@ -226,7 +226,7 @@ def make_runtime(reactor: Any, credentials: Credentials, threads: int = 8) -> Ru
         threads=pool,
         random=random.Random(random.SystemRandom().getrandbits(128)),
         wall_seconds=time.time,
-        most_open=descriptors.most_open(),
+        most_open=descriptors.open_file_limit(),
         lending=DescriptorLending(reactor),
         more_threads=pool.more,
     )

@@ -8,12 +8,12 @@ clocks or services; :mod:`filegrid.net.rpc.link` drives it.
 state           frame                   result
 =============== ======================= =============================================
 AWAITING_HELLO  hello                   validated; then OPEN, and :class:`HelloReceived`
-AWAITING_HELLO  fault                   CLOSED, and :class:`PeerGaveUp`
+AWAITING_HELLO  fault                   CLOSED, and :class:`FaultReceived`
 OPEN            call                    :class:`CallReceived`, or a ``Busy`` reply
 OPEN            reply                   :class:`ReplyReceived`
 OPEN            cancel                  :class:`CancelReceived`
 OPEN            data (data plane only)  :class:`DataReceived` for each piece
-OPEN            fault                   CLOSED, and :class:`PeerGaveUp`
+OPEN            fault                   CLOSED, and :class:`FaultReceived`
 =============== ======================= =============================================
 
 Any other combination raises :class:`~filegrid.errors.MalformedFrame`.
@@ -144,14 +144,14 @@ class DataReceived(NamedTuple):
     digest: bytes
 
 
-class PeerGaveUp(NamedTuple):
+class FaultReceived(NamedTuple):
     """The peer is closing the connection because of `error`."""
 
     error: GridError
 
 
 Event: TypeAlias = (
-    HelloReceived | CallReceived | ReplyReceived | CancelReceived | DataReceived | PeerGaveUp
+    HelloReceived | CallReceived | ReplyReceived | CancelReceived | DataReceived | FaultReceived
 )
 
 _NOTHING = memoryview(b"")
@@ -213,7 +213,7 @@ f"connection ({self._state.value})")  # fmt: skip
 
     # Sending.
 
-    def say_hello(self) -> None:
+    def send_hello(self) -> None:
         self._send(wire.Frame(hello=self._hello))
 
     def call(
@@ -242,12 +242,12 @@ f"connection ({self._state.value})")  # fmt: skip
         )
         if wants_spent:
             call.wants_spent = True
-        self._send_in(_CALL_TAG, call, _REQUEST_TAG, request)
+        self._send_enveloped(_CALL_TAG, call, _REQUEST_TAG, request)
         return call_id
 
     def tell(self, request: Message) -> None:
         """Queue a one-way request (see :data:`ONE_WAY`), which has no call id and gets no reply."""
-        self._send_in(_CALL_TAG, wire.Call(), _REQUEST_TAG, request)
+        self._send_enveloped(_CALL_TAG, wire.Call(), _REQUEST_TAG, request)
 
     def ask(self) -> None:
         """Queue a keepalive ping, which is a call without a request."""
@@ -263,12 +263,12 @@ f"connection ({self._state.value})")  # fmt: skip
         reply = wire.Reply(call_id=call_id)
         if spent is not None:
             reply.spent.CopyFrom(spent)
-        size = self._send_in(_REPLY_TAG, reply, _ANSWER_TAG, answer)
-        if size > self._plane.most_header_bytes:
+        size = self._send_enveloped(_REPLY_TAG, reply, _ANSWER_TAG, answer)
+        if size > self._plane.max_header_bytes:
             # Otherwise the peer would drop the connection with all its calls, and then retry.
             del self._outgoing[-2:]
             error = InternalError("the response is too large for one message")
-            self._send_in(_REPLY_TAG, reply, _ANSWER_TAG, to_fault(error))
+            self._send_enveloped(_REPLY_TAG, reply, _ANSWER_TAG, to_fault(error))
 
     def cancel(self, call_id: int) -> None:
         self._send(wire.Frame(cancel=wire.Cancel(call_id=call_id)))
@@ -300,7 +300,7 @@ f"connection ({self._state.value})")  # fmt: skip
     def _send(self, frame: wire.Frame) -> None:
         self._outgoing.append(encode(frame))
 
-    def _send_in(
+    def _send_enveloped(
         self,
         kind: bytes,
         envelope: Message,
@@ -413,7 +413,7 @@ f"connection ({self._state.value})")  # fmt: skip
 
     def _on_fault(self, frame: wire.Frame) -> Event:
         self._state = _State.CLOSED
-        return PeerGaveUp(from_fault(frame.fault))
+        return FaultReceived(from_fault(frame.fault))
 
     def _body(self, piece: memoryview) -> DataReceived:
         transfer = self._transfer

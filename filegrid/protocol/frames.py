@@ -45,11 +45,11 @@ class Plane(Enum):
     DATA = "data"
 
     @property
-    def most_header_bytes(self) -> int:
+    def max_header_bytes(self) -> int:
         return MAX_CONTROL_BYTES if self is Plane.CONTROL else MAX_HEADER_BYTES
 
     @property
-    def most_body_bytes(self) -> int:
+    def max_body_bytes(self) -> int:
         return 0 if self is Plane.CONTROL else MAX_BODY_BYTES
 
 
@@ -93,8 +93,8 @@ class FrameDecoder:
 
     def __init__(self, plane: Plane) -> None:
         self._plane = plane
-        self._most_header_bytes = plane.most_header_bytes
-        self._most_body_bytes = plane.most_body_bytes
+        self._max_header_bytes = plane.max_header_bytes
+        self._max_body_bytes = plane.max_body_bytes
         self._partial = bytearray()
         self._body_left = 0
 
@@ -145,7 +145,7 @@ class FrameDecoder:
 
     def _header_bytes(self, data: bytearray | memoryview, at: int = 0) -> int:
         length: int = _LENGTH.unpack_from(data, at)[0]
-        limit = self._most_header_bytes
+        limit = self._max_header_bytes
         if length > limit:
             raise FrameTooLarge(
                 f"a {self._plane.value} frame of {length} bytes is above the limit of {limit}"
@@ -159,7 +159,7 @@ class FrameDecoder:
             raise MalformedFrame("a frame header is not a valid protobuf message") from error
         if frame.WhichOneof("kind") is None:
             raise MalformedFrame("a frame is of an unknown kind")
-        limit = self._most_body_bytes
+        limit = self._max_body_bytes
         if frame.body_bytes > limit:
             raise FrameTooLarge(
                 f"a body of {frame.body_bytes} bytes is above the {self._plane.value} plane's"

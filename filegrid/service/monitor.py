@@ -104,12 +104,12 @@ class Monitor:
             self._runtime.wall_seconds,
             peer,
             identity,
-            self._gone,
+            self._on_closed,
         )
         self._connections[connection] = None
         return connection
 
-    def _gone(self, connection: Connection) -> None:
+    def _on_closed(self, connection: Connection) -> None:
         self._connections.pop(connection, None)
 
     def answer(self, request: Request, *, is_local: bool) -> Answer:

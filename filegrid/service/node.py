@@ -121,7 +121,7 @@ class NodeService(Service):
         gc.freeze()
         super().startService()  # type: ignore[no-untyped-call]  # Twisted's
         starting = Deferred.fromCoroutine(self._start(self._node, self._renewal, self._supervisor))
-        starting.addErrback(self._not_started)
+        starting.addErrback(self._on_start_failed)
 
     def stopService(self) -> Deferred[None] | None:
         super().stopService()  # type: ignore[no-untyped-call]  # Twisted's
@@ -144,7 +144,7 @@ class NodeService(Service):
             await self._monitor.stop()
         supervisor.stopped()
 
-    def _not_started(self, failure: Failure) -> None:
+    def _on_start_failed(self, failure: Failure) -> None:
         from twisted.internet import reactor
 
         assert failure.value is not None

@@ -121,7 +121,7 @@ class DataFolder:
                 )
                 _check_owner(record, path, identity)
                 record["boot_count"] += 1
-                unwritten = _store(disk, path, record)
+                unwritten = _write_node_file(disk, path, record)
                 if unwritten is not None and (must_write or found is None):
                     raise unwritten
             except BaseException:
@@ -156,7 +156,7 @@ def _take_lock(disk: Disk, path: str) -> Lock:
         ) from None
 
 
-def _store(disk: Disk, path: str, record: _Record) -> GridError | None:
+def _write_node_file(disk: Disk, path: str, record: _Record) -> GridError | None:
     """Write the file ``node``. Return the error if the disk is full or has failed."""
     content = json.dumps(record, indent=2) + "\n"
     try:

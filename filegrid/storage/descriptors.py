@@ -42,12 +42,12 @@ def raise_limit() -> None:
         resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
 
 
-def most_open() -> int:
+def open_file_limit() -> int:
     """Return the limit on open files for this process."""
     return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
 
 
-def no_descriptor(subject: str) -> Busy:
+def descriptor_limit_error(subject: str) -> Busy:
     """Return the error for running out of file descriptors."""
     return Busy(
         "too many files are open",
@@ -57,7 +57,7 @@ def no_descriptor(subject: str) -> Busy:
     )
 
 
-def no_thread(error: RuntimeError) -> Busy:
+def thread_limit_error(error: RuntimeError) -> Busy:
     """Return the error for failing to start a thread."""
     return Busy(
         str(error),

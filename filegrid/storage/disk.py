@@ -17,7 +17,7 @@ from pathlib import Path
 
 from filegrid.errors import DiskFailed, GridError, NoSpace
 from filegrid.runtime import Bytes, Disk
-from filegrid.storage.descriptors import no_descriptor
+from filegrid.storage.descriptors import descriptor_limit_error
 from filegrid.storage.direct_io import Buffers, DirectFile
 
 _MAX_PIECES: int = os.sysconf("SC_IOV_MAX")
@@ -312,7 +312,7 @@ def grid_errors(subject: str) -> Iterator[None]:
             what = "this user's disk quota is full"
             raise NoSpace(what, subject, advice="free some space or raise the quota") from error
         if error.errno in (errno.EMFILE, errno.ENFILE):
-            raise no_descriptor(subject) from error
+            raise descriptor_limit_error(subject) from error
         code = error.errno or errno.EIO
         what = f"the disk failed ({os.strerror(code)})"
         raise DiskFailed(what, subject, advice=_ADVICE.get(code, "")) from error
@@ -338,7 +338,7 @@ def read_file(disk: Disk, path: str) -> bytes:
         return file.pread(file.size(), 0)
 
 
-def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> bytes:
+def read_durable(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> bytes:
     """Return a file's contents as they are on disk, bypassing the page cache (see
     :meth:`Disk.settle`).
 
@@ -365,7 +365,7 @@ def read_settled(disk: Disk, path: str, is_good: Callable[[bytes], bool]) -> byt
     return cached_bytes
 
 
-def try_to_write(disk: Disk, folder: str, length: int = 1) -> None:
+def check_writable(disk: Disk, folder: str, length: int = 1) -> None:
     """Check that a folder accepts a file of `length` bytes by writing one. Only a write reveals an
     exhausted disk quota.
 

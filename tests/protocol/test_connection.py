@@ -26,8 +26,8 @@ from filegrid.protocol.connection import (
     Connection,
     DataReceived,
     Event,
+    FaultReceived,
     HelloReceived,
-    PeerGaveUp,
     ReplyReceived,
 )
 from filegrid.protocol.frames import MAX_CONTROL_BYTES, Plane, encode
@@ -55,8 +55,8 @@ def pair(plane: Plane = Plane.CONTROL) -> tuple[Connection, Connection]:
 
 def opened(plane: Plane = Plane.CONTROL) -> tuple[Connection, Connection]:
     client, head = pair(plane)
-    client.say_hello()
-    head.say_hello()
+    client.send_hello()
+    head.send_hello()
     flow(client, head)
     flow(head, client)
     return client, head
@@ -66,7 +66,7 @@ class Hellos(SynchronousTestCase):
     def test_exchange(self) -> None:
         """A HELLO reaches the peer unchanged."""
         client, head = pair()
-        client.say_hello()
+        client.send_hello()
         (event,) = flow(client, head)
         self.assertEqual(event, HelloReceived(hello_of(CLIENT)))
 
@@ -95,13 +95,13 @@ class Hellos(SynchronousTestCase):
         hello = hello_of(CLIENT)
         hello.newest_version = NEWEST_VERSION + 5
         client, head = Connection(Plane.CONTROL, hello, HEAD), pair()[1]
-        client.say_hello()
+        client.send_hello()
         flow(client, head)
         self.assertEqual(head.version, NEWEST_VERSION)
         first = hello_of(CLIENT)  # as the first release sends it
         first.ClearField("newest_version")
         client, head = Connection(Plane.CONTROL, first, HEAD), pair()[1]
-        client.say_hello()
+        client.send_hello()
         flow(client, head)
         self.assertEqual(head.version, PROTOCOL_VERSION)
 
@@ -122,7 +122,7 @@ class Hellos(SynchronousTestCase):
         client.call(GetStatus(), timeout_ms=1)
         self.assertRaises(MalformedFrame, flow, client, head)
         client, head = opened()
-        client.say_hello()
+        client.send_hello()
         self.assertRaises(MalformedFrame, flow, client, head)
 
 
@@ -298,5 +298,5 @@ class Ends(SynchronousTestCase):
             head.fail(WrongGrid("not here"))
             head.fail(WrongGrid("not here"))
             (event,) = flow(head, client)
-            assert isinstance(event, PeerGaveUp)
+            assert isinstance(event, FaultReceived)
             self.assertIsInstance(event.error, WrongGrid)

@@ -533,7 +533,7 @@ def _ids_given_twice(patch: Patch) -> None:
 
 def _no_descriptor_is_a_failed_disk(patch: Patch) -> None:
     """Treat running out of file descriptors as a disk failure."""
-    patch(disk, "no_descriptor", lambda subject: DiskFailed("the disk failed", subject))
+    patch(disk, "descriptor_limit_error", lambda subject: DiskFailed("the disk failed", subject))
 
 
 def _watches_begin_anew(patch: Patch) -> None:

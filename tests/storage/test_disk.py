@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from filegrid.errors import DiskFailed, NoSpace, NoSuchChunk
 from filegrid.runtime import Disk
 from filegrid.simulation.machine.disk import SimulatedDisk
-from filegrid.storage.disk import RealDisk, grid_errors, read_file, replace_file, try_to_write
+from filegrid.storage.disk import RealDisk, check_writable, grid_errors, read_file, replace_file
 
 
 class DiskContract(SynchronousTestCase):
@@ -124,9 +124,9 @@ class DiskContract(SynchronousTestCase):
     def test_try_to_write(self) -> None:
         """The write probe leaves no file behind, and removes one left by a crash."""
         self.write("probe", b"of a crash")
-        try_to_write(self.disk, self.root, 100_000)
+        check_writable(self.disk, self.root, 100_000)
         self.assertEqual(self.disk.names(self.root), [])
-        self.assertRaises(OSError, try_to_write, self.disk, self.root, 1 << 61)
+        self.assertRaises(OSError, check_writable, self.disk, self.root, 1 << 61)
         self.assertEqual(self.disk.names(self.root), [])
 
     def test_closed(self) -> None:

@@ -103,7 +103,7 @@ class _Demo:
         with connect(self._grid.grid_file, _TIMEOUT_SECONDS) as client:
             big, small = self._make_files()
             with self._step(f"Upload {human_bytes(_BIG_BYTES)} and kill {_VICTIM} midway"):
-                self._interrupt(
+                self._run_with_fault(
                     lambda: client.put(str(big), "/big.bin"), lambda: self._grid.kill(_VICTIM)
                 )
             with self._step(f"Upload {len(small)} small files"):
@@ -138,7 +138,7 @@ class _Demo:
         copy.mkdir()
         leader = self._leader(client)
         with self._step(f"Download the files and kill the leader, {leader}, midway") as say:
-            self._interrupt(
+            self._run_with_fault(
                 lambda: client.get("/big.bin", str(copy / big.name)),
                 lambda: self._grid.kill(leader),
             )
@@ -183,7 +183,7 @@ class _Demo:
                     )
                 time.sleep(0.1)
 
-    def _interrupt(self, transfer: Callable[[], object], fault: Callable[[], object]) -> None:
+    def _run_with_fault(self, transfer: Callable[[], object], fault: Callable[[], object]) -> None:
         """Call `fault` while `transfer` runs in a thread, and raise any error of the transfer."""
         done: Future[object] = Future()
 

@@ -48,7 +48,7 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
                 return
         top = grid.stat(path)
         if as_json:
-            print_json([entry.document() for entry in listed(grid, top, recursive)])
+            print_json([entry.document() for entry in list_entries(grid, top, recursive)])
         elif not top.is_folder:
             click.echo(show(top, top.path))
         elif recursive:
@@ -58,7 +58,7 @@ def ls(path: str, long: bool, human: bool, recursive: bool, as_json: bool) -> No
                 click.echo(text)
 
 
-def listed(grid: QuickClient, top: Stat, recursive: bool) -> Iterator[Stat]:
+def list_entries(grid: QuickClient, top: Stat, recursive: bool) -> Iterator[Stat]:
     if not top.is_folder:
         return iter([top])
     return grid.client().walk(top.path) if recursive else grid.listdir(top.path)

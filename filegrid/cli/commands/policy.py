@@ -104,7 +104,7 @@ def list_policies(as_json: bool) -> None:
     with open_grid() as grid:
         found = [one for one in grid.policies() if _has_any(asdict(one), _POLICY)]
     if as_json:
-        print_json([_chosen(asdict(one), ("path", *_POLICY)) for one in found])
+        print_json([_select_keys(asdict(one), ("path", *_POLICY)) for one in found])
         return
     rows = [
         (_or_dash(one.replication), one.spread or "-", _or_dash(one.trash_seconds), shown(one.path))
@@ -164,7 +164,7 @@ def list_quotas(as_json: bool) -> None:
         found = [one for one in grid.policies() if _has_any(asdict(one), _QUOTA)]
     if as_json:
         columns = ("path", "used_bytes", "quota_bytes", "used_files", "quota_files")
-        print_json([_chosen(asdict(one), columns) for one in found])
+        print_json([_select_keys(asdict(one), columns) for one in found])
         return
     rows = [
         (
@@ -183,7 +183,7 @@ def _has_any(document: dict[str, Any], names: tuple[str, ...]) -> bool:
     return any(document[name] is not None for name in names)
 
 
-def _chosen(document: dict[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
+def _select_keys(document: dict[str, Any], names: tuple[str, ...]) -> dict[str, Any]:
     return {name: document[name] for name in names}
 
 

@@ -139,7 +139,7 @@ def warn_about_grants(previous_home: PreviousHome) -> None:
 
 
 def _open_backup(file: Path, stack: ExitStack) -> MetadataSource:
-    read = reader(stack.enter_context(_opened(file)))
+    read = reader(stack.enter_context(_open_file(file)))
     return verify(read, str(file)), read
 
 
@@ -207,7 +207,7 @@ def reader(file: BinaryIO) -> Callable[[int, int], bytes]:
     return read
 
 
-def _opened(path: Path) -> BinaryIO:
+def _open_file(path: Path) -> BinaryIO:
     try:
         return path.open("rb")
     except FileNotFoundError:

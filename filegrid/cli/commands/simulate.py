@@ -170,7 +170,7 @@ def simulate(
         **sizes,
     )
     results: list[Result] = []
-    with running(scenario, seeds, min(jobs, len(seeds))) as finished:
+    with run_seeds(scenario, seeds, min(jobs, len(seeds))) as finished:
         for result in finished:
             results.append(result)
             if not as_json:
@@ -183,7 +183,7 @@ def simulate(
         click.echo("\n".join(broken.told))
         click.echo(f"invariant violated: {broken.promise}\n{broken.detail}")
     if broken is not None and shrinks:
-        few = shrunk(scenario, broken, shrink_seconds)
+        few = minimize_faults(scenario, broken, shrink_seconds)
     again = repeat_line(ctx, broken.seed, few) if broken is not None else ""
     if as_json:
         print_json({"runs": [asdict(one) for one in results], "repeat": again or None,
@@ -195,7 +195,7 @@ def simulate(
 
 
 @contextmanager
-def running(scenario: Scenario, seeds: Sequence[int], jobs: int) -> Iterator[Iterator[Result]]:
+def run_seeds(scenario: Scenario, seeds: Sequence[int], jobs: int) -> Iterator[Iterator[Result]]:
     """Yield an iterator over the results in seed order. Multiple seeds run in worker processes."""
     if len(seeds) == 1:
         yield (run(scenario, seed) for seed in seeds)
@@ -214,7 +214,7 @@ def run(scenario: Scenario, seed: int) -> Result:
     return Campaign(scenario, seed).run()
 
 
-def shrunk(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int] | None:
+def minimize_faults(scenario: Scenario, broken: Result, limit_seconds: float) -> list[int] | None:
     """Search for a small set of faults that breaks the same invariant, and show progress.
 
     The time limit and Ctrl-C both end the search with the best result so far.

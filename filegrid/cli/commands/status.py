@@ -194,11 +194,11 @@ def server_row(server: dict[str, Any]) -> tuple[str, ...]:
         human_bytes(server["free_bytes"]),
         str(server["chunks"]),
         f"{server['cpu_percent']:.0f}%",
-        verified(server),
+        scrub_progress(server),
     )
 
 
-def verified(server: dict[str, Any]) -> str:
+def scrub_progress(server: dict[str, Any]) -> str:
     """Describe a chunk server's scrub progress: the number of replicas that were never verified, or
     else the time of the oldest verification.
     """

@@ -11,10 +11,10 @@ from typing import Any
 
 def config_file(grid: str | None) -> str:
     """Return the path of the client's configuration, searching where the full client searches."""
-    told = grid or os.environ.get("FILEGRID_GRID")
-    if not told and os.path.exists("grid.toml"):
+    named = grid or os.environ.get("FILEGRID_GRID")
+    if not named and os.path.exists("grid.toml"):
         return "grid.toml"
-    return os.path.expanduser(told or "~/.config/filegrid/grid.toml")
+    return os.path.expanduser(named or "~/.config/filegrid/grid.toml")
 
 
 def settings(file: str) -> tuple[dict[str, Any], dict[str, str]]:

@@ -85,9 +85,9 @@ class LeaderConnection:
             # A private function, stable since Python 2.6: nothing public parses a certificate.
             own = ssl._ssl._test_decode_cert(tls["certificate"])  # type: ignore[attr-defined]
             grid, holder = f"filegrid://{parsed['grid']['id']}/", _holder(own)
-            if strict and not _is_plain(parsed):
+            if strict and not _has_only_standard_keys(parsed):
                 _check(config)
-            if not holder.startswith(grid) or (strict and not _is_long_valid(own)):
+            if not holder.startswith(grid) or (strict and not _is_far_from_expiry(own)):
                 raise NeedsFullClient
             self._hello = framed(hello(holder))
             self._heads_begin = f"{grid}head/"
@@ -128,7 +128,7 @@ class LeaderConnection:
             self.close()
             if time.monotonic() > deadline_at:
                 break
-            self._ask_next(leader)
+            self._choose_next_head(leader)
         raise NeedsFullClient
 
     def close(self) -> None:
@@ -136,7 +136,7 @@ class LeaderConnection:
             self._link.close()
             self._link = None
 
-    def _ask_next(self, leader: Address | None) -> None:
+    def _choose_next_head(self, leader: Address | None) -> None:
         """Choose the next head to try: the leader if the last head named it, otherwise another
         one.
         """
@@ -153,7 +153,7 @@ class LeaderConnection:
         if self._link is None:
             self._link = self._connect(self._heads[0], deadline_at)
             frame_out = self._hello + frame_out
-        self._link.settimeout(_left(deadline_at))
+        self._link.settimeout(_seconds_left(deadline_at))
         self._link.sendall(frame_out)
         while True:  # the head's HELLO comes first
             length = int.from_bytes(_receive(self._link, 4, deadline_at), "big")
@@ -176,7 +176,7 @@ class LeaderConnection:
 
     def _connect(self, head: Address, deadline_at: float) -> ssl.SSLSocket:
         plain = _dial(head, deadline_at)
-        plain.settimeout(_left(deadline_at))
+        plain.settimeout(_seconds_left(deadline_at))
         link = self._context.wrap_socket(plain)
         if not _holder(link.getpeercert() or {}).startswith(self._heads_begin):
             link.close()
@@ -184,7 +184,7 @@ class LeaderConnection:
         return link
 
 
-def _is_plain(config: dict[str, Any]) -> bool:
+def _has_only_standard_keys(config: dict[str, Any]) -> bool:
     """Return whether the configuration has only the keys that `up` and `join` write."""
     chunk_bytes = config["grid"].get("chunk_bytes", BLOCK_BYTES)
     return (
@@ -208,10 +208,10 @@ def _check(config: str) -> None:
     load_client(Path(config))
 
 
-def _is_long_valid(certificate: dict[str, Any]) -> bool:
+def _is_far_from_expiry(certificate: dict[str, Any]) -> bool:
     first_at, last_at = (_seconds_of(certificate[key]) for key in ("notBefore", "notAfter"))
-    least_seconds = max(LONG_VALID_SECONDS, _LAST_PART * (last_at - first_at))
-    return first_at <= time.time() <= last_at - least_seconds
+    min_seconds = max(LONG_VALID_SECONDS, _LAST_PART * (last_at - first_at))
+    return first_at <= time.time() <= last_at - min_seconds
 
 
 def _seconds_of(text: str) -> float:
@@ -250,7 +250,7 @@ def _receive(link: ssl.SSLSocket, length: int, deadline_at: float) -> bytes:
     """
     data = bytearray()
     while len(data) < length:
-        link.settimeout(_left(deadline_at))
+        link.settimeout(_seconds_left(deadline_at))
         piece = link.recv(length - len(data))
         if not piece:
             raise ConnectionError
@@ -258,7 +258,7 @@ def _receive(link: ssl.SSLSocket, length: int, deadline_at: float) -> bytes:
     return bytes(data)
 
 
-def _left(deadline_at: float) -> float:
+def _seconds_left(deadline_at: float) -> float:
     """Return the seconds until the deadline, raising TimeoutError if it has passed."""
     left_seconds = deadline_at - time.monotonic()
     if left_seconds <= 0:
@@ -281,7 +281,7 @@ def _dial(head: Address, deadline_at: float) -> socket:
 
     dialling = Thread(target=dial, daemon=True)
     dialling.start()
-    dialling.join(_left(deadline_at))
+    dialling.join(_seconds_left(deadline_at))
     if not made:
         raise TimeoutError
     return made[0]

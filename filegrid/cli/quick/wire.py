@@ -71,8 +71,8 @@ def first(data: bytes, number: int) -> Any:
 def hello(holder: str) -> bytes:
     """Encode the HELLO frame for `holder`, the identity URI in the client's certificate."""
     grid, role, name = holder.removeprefix("filegrid://").split("/")
-    said = field(VERSION, 1) + field(GRID, grid) + field(ROLE, ROLES[role]) + field(NAME, name)
-    return field(HELLO, said + field(WANTS_HEADS, 1))
+    identity = field(VERSION, 1) + field(GRID, grid) + field(ROLE, ROLES[role]) + field(NAME, name)
+    return field(HELLO, identity + field(WANTS_HEADS, 1))
 
 
 def call(request: int, wanted: bytes, timeout_seconds: float) -> bytes:

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta, timezone
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN, Settings, shared
+from filegrid.config.settings import NAME_ALLOWED, NAME_PATTERN, Settings, grid_wide_settings
 from filegrid.errors import InvalidRequest, NotPermitted, WrongGrid, from_fault
 from filegrid.head.api.caller import asker_of
 from filegrid.head.state.invitations import InvitationRow, unknown_invitation
@@ -134,7 +134,7 @@ class EnrollmentHandlers:
             authority=delegate.authority.public_bytes(Encoding.DER),
             heads=self._heads(),
             health=map(str, self._settings.node.health),
-            settings=shared(self._settings),
+            settings=grid_wide_settings(self._settings),
             wall_ms=round(self._runtime.wall_seconds() * 1000),
         )
 

@@ -15,7 +15,7 @@ from types import TracebackType
 from filegrid.errors import Busy, DiskFailed, GridError, IntegrityError, NoSpace, Unavailable
 from filegrid.runtime import Disk
 from filegrid.storage.data_folder import NODE_FILE, REJOIN_ADVICE, DataFolder
-from filegrid.storage.disk import grid_errors, is_disk_full, read_file, replace_file, try_to_write
+from filegrid.storage.disk import check_writable, grid_errors, is_disk_full, read_file, replace_file
 
 _MARKER = "damaged"
 
@@ -51,7 +51,7 @@ def diagnose(disk: Disk, folder: DataFolder, error: GridError) -> GridError:
     if error.advice == _CHECK_DISK:
         try:
             with grid_errors(folder.path):
-                try_to_write(disk, folder.path)
+                check_writable(disk, folder.path)
         except Busy:
             pass  # no file descriptor is left for the probe
         except GridError as found:

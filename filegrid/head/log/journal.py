@@ -25,7 +25,7 @@ from filegrid.head.log.segment import (
     version_for,
 )
 from filegrid.runtime import Disk, File
-from filegrid.storage.disk import grid_errors, read_settled, replace_file
+from filegrid.storage.disk import grid_errors, read_durable, replace_file
 
 _SUFFIX = ".journal"
 _MAX_READ_BYTES = 16 * 1024 * 1024
@@ -102,7 +102,7 @@ class Journal:
                 expected = segments[-1].last_index + 1 if segments else 0
                 # Earlier releases continued after a failed sync, so the file may be intact only in
                 # the page cache.
-                data = read_settled(disk, path, partial(is_intact, path))
+                data = read_durable(disk, path, partial(is_intact, path))
                 segment = scan(path, data, expected, is_last=path == paths[-1])
                 if segment is None:
                     disk.remove(path)

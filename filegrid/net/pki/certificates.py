@@ -44,7 +44,7 @@ def identity_of(certificate: x509.Certificate) -> Identity:
     except _BAD_X509:
         raise NotPermitted("the certificate does not name a role in a grid") from None
     uris = names.value.get_values_for_type(x509.UniformResourceIdentifier)
-    return Identity.named_by(uris, int(certificate.not_valid_before_utc.timestamp()))
+    return Identity.from_uris(uris, int(certificate.not_valid_before_utc.timestamp()))
 
 
 def hosts_of(certificate: x509.Certificate) -> list[str]:

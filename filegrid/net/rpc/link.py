@@ -33,8 +33,8 @@ from filegrid.protocol.connection import (
     Connection,
     DataReceived,
     Event,
+    FaultReceived,
     HelloReceived,
-    PeerGaveUp,
     ReplyReceived,
     SerializedRequest,
 )
@@ -341,7 +341,7 @@ class Link(TwistedProtocol):
             self.close,
             DeadlineExceeded("the peer did not send HELLO in time", str(self.peer)),
         )
-        self._protocol.say_hello()
+        self._protocol.send_hello()
         self._outbox.held = False
         self._outbox.flush()
 
@@ -419,7 +419,7 @@ class Link(TwistedProtocol):
         else:
             self._dispatcher.data_received(event)
 
-    def _on_give_up(self, event: PeerGaveUp) -> None:
+    def _on_give_up(self, event: FaultReceived) -> None:
         self._end(event.error)
         self.close()
 
@@ -482,5 +482,5 @@ _EVENTS: dict[type[Event], Callable[[Link, Any], None]] = {
     ReplyReceived: Link._on_reply,
     CancelReceived: Link._on_cancel,
     DataReceived: Link._on_data,
-    PeerGaveUp: Link._on_give_up,
+    FaultReceived: Link._on_give_up,
 }

@@ -24,7 +24,7 @@ from filegrid.net.pki.certificates import identity_of
 from filegrid.net.pki.credentials import Credentials
 from filegrid.net.transport.records import Slabs
 from filegrid.net.transport.socket_tls import TlsTransport
-from filegrid.storage.descriptors import check_reserve, most_open
+from filegrid.storage.descriptors import check_reserve, open_file_limit
 
 Build = Callable[[Identity], IProtocol]
 """Builds the application protocol for a peer, or raises a GridError to reject the peer."""
@@ -310,7 +310,7 @@ class ServerSide(_Side):
 
     def made(self, gate: TlsConnection) -> None:
         try:
-            check_reserve(gate.descriptor, most_open())
+            check_reserve(gate.descriptor, open_file_limit())
         except Busy as error:
             gate.refuse(error)
 

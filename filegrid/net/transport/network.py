@@ -28,7 +28,7 @@ from filegrid.net.pki.credentials import Credentials
 from filegrid.net.transport.handshake import Build, ClientSide, Connections, ServerSide
 from filegrid.net.transport.records import Slabs
 from filegrid.runtime import Listener
-from filegrid.storage.descriptors import no_descriptor
+from filegrid.storage.descriptors import descriptor_limit_error
 
 BACKLOG = 512
 """The listen backlog. With a smaller one, connections are lost when all clients reconnect at
@@ -124,7 +124,7 @@ def cannot_listen(address: Address, error: CannotListenError) -> Unavailable:
 
 def _cannot_connect(address: Address, error: Exception) -> Unavailable:
     if getattr(error, "osError", None) in (errno.EMFILE, errno.ENFILE):
-        return no_descriptor("this process")  # not the peer's fault
+        return descriptor_limit_error("this process")  # not the peer's fault
     if isinstance(error, ConnectionRefusedError):
         return Unavailable(
             "connection refused", str(address), advice="check that the node is running"
