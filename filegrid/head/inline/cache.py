@@ -40,7 +40,7 @@ _log = Logger()
 
 
 class InlineCache(Worker):
-    """The inline cache of one leadership term.
+    """The leader's in-memory cache of the contents of small files, for one leadership term.
 
     :param longest: returns the size of the largest file to cache; 0 disables the cache.
     """

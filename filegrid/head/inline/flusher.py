@@ -67,7 +67,7 @@ _log = Logger()
 
 
 class InlineFlusher(Worker):
-    """The worker that admits and flushes inline data during one leadership term.
+    """The leader's worker that throttles inline writes and flushes their data to chunk servers.
 
     :param voters: returns the number of voting heads.
     :param level: returns the log's feature level.
@@ -118,7 +118,7 @@ class InlineFlusher(Worker):
         return self._settings.inline_bytes if able else 0
 
     def admit(self, length: int) -> int:
-        """Admit an inline write of `length` bytes.
+        """Accept or refuse a write of `length` bytes that would be stored inline on the heads.
 
         :returns: the highest replication that the file may request, given how many heads will store
             it (R16).
@@ -175,7 +175,7 @@ class InlineFlusher(Worker):
     def applied(
         self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
     ) -> None:
-        """Mark the backlog counters as stale."""
+        """Mark the counts of unflushed files and bytes as stale after log entries were applied."""
         self._is_stale = True
 
     def _reload_backlog(self) -> None:
@@ -184,7 +184,9 @@ class InlineFlusher(Worker):
         self._contents, self._backlog_bytes = registers.inline_contents, registers.inline_bytes
 
     def tick(self) -> None:
-        """Update the admission limits, and start a flush if one is due."""
+        """Update the limits on inline writes, and start a flush to the chunk servers if one is
+        due.
+        """
         if self._is_stale:
             self._reload_backlog()
         now = self._runtime.clock.seconds()
@@ -199,7 +201,7 @@ class InlineFlusher(Worker):
             self._begin()
 
     def prioritize(self, content_id: bytes) -> None:
-        """Flush a content with priority, because a client is waiting for it."""
+        """Flush a file's inline data ahead of other files', because a client is waiting for it."""
         if len(self._priority) < MAX_FLUSHED_FILES:
             self._priority[content_id] = None
         if self._runtime.clock.seconds() >= self._retry_at:
@@ -234,7 +236,7 @@ class InlineFlusher(Worker):
         await session.close()
 
     def _pages(self) -> Iterator[Sequence[UnflushedChunk]]:
-        """Yield the unflushed chunks in pages, priority contents first.
+        """Yield the unflushed inline chunks in pages, starting with those that clients wait for.
 
         Data that arrives meanwhile waits for the next flush.
         """

@@ -14,7 +14,7 @@ STEP = 256
 
 
 def replay_inline(journal: Journal, state: Namespace) -> int:
-    """Restore the state's missing inline data from the log. This blocks.
+    """Restore the inline data that the metadata database lacks from the log. This blocks.
 
     :returns: the number of contents that the log does not have either.
     """

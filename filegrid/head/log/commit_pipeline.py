@@ -30,7 +30,7 @@ commits.
 """
 
 MAX_UNANSWERED = 8192
-"""The most entries appended but not yet applied, which bounds the backlog without a quorum."""
+"""The most log entries appended but not yet applied. It bounds the backlog if quorum is lost."""
 
 MAX_GAP_SECONDS = 5.0
 """The longest gap between two reads of the log time, normally made several times per second. Any
@@ -40,7 +40,9 @@ excess is treated as time during which this head was suspended.
 _BUSY_SECONDS = 0.1
 
 _GROWING = frozenset({"publish", "copy_file", "make_folder", "stage_chunks", "set_attributes"})
-"""The commands that permanently use space on the heads. Others work on a full disk (R22)."""
+"""The commands that permanently use disk space on the heads. All others are accepted even if the
+disks are full (R22).
+"""
 
 
 class _Group:
@@ -137,7 +139,7 @@ class CommitPipeline:
         return self._first_log_time_ms + round((now - self._started_at) * 1000)
 
     async def start(self) -> None:
-        """Commit the barrier of this epoch. No request may be served before that (R4).
+        """Commit this leader's first, empty log entry. No request may be served before that (R4).
 
         :raises NotLeader: if the term ends first.
         """
@@ -148,7 +150,7 @@ class CommitPipeline:
         await self.propose(Command(barrier=Barrier(leader=self._node)))
 
     def end(self, error: NotLeader) -> None:
-        """End the term and fail all pending proposals.
+        """End this head's term as leader, and fail all commands that are waiting to be committed.
 
         The next leader may still commit entries that are already in the log. Their callers get an
         error that says so, and retry there with the same sequence numbers (R10).
@@ -167,12 +169,12 @@ class CommitPipeline:
         self._wake_up()
 
     async def drained(self) -> None:
-        """Wait until the ended term has no write in progress."""
+        """Wait until the last log write of the ended leadership term has finished."""
         if self._loop is not None:
             await self._loop
 
     def pause(self) -> None:
-        """Stop appending. New proposals stay queued until :meth:`resume` or the end of the term."""
+        """Stop appending to the log. Commands stay queued until :meth:`resume` or the term ends."""
         self._paused = True
 
     def resume(self) -> None:
@@ -243,7 +245,7 @@ class CommitPipeline:
             )
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """Deliver the outcomes of applied entries to their proposers."""
+        """Deliver the results of applied log entries to the callers that proposed them."""
         for entry, outcome in zip(entries, outcomes, strict=True):
             proposal = self._unanswered.pop(entry.index, None)
             if proposal is not None:
@@ -298,5 +300,7 @@ class CommitPipeline:
         return entries
 
     def _withdraw(self, call: _Call) -> None:
-        """Remove a cancelled call's queued proposals. Those already in a group still complete."""
+        """Remove a cancelled caller's queued commands. Those already being committed still
+        complete.
+        """
         self._waiting = deque(one for one in self._waiting if one.call is not call)

@@ -1,4 +1,4 @@
-"""Stop a head whose state is corrupt, so that a head with an intact state can lead (R3).
+"""Stop a head whose metadata database is corrupt, so that a healthy head can lead (R3).
 
 SQLite detects corruption only in the pages that it reads, so a corrupt head could otherwise start,
 lead and fail some requests indefinitely. The head records the finding in its data folder, and
@@ -62,10 +62,10 @@ def diagnose(disk: Disk, folder: DataFolder, error: GridError) -> GridError:
 
 @contextmanager
 def database_errors(path: str) -> Iterator[None]:
-    """Translate errors from opening or reading the state before the head is running.
+    """Translate errors from opening or reading the metadata database while the head starts.
 
-    :raises IntegrityError: if the state is corrupt.
-    :raises DiskFailed, NoSpace: if the state cannot be read or written.
+    :raises IntegrityError: if the database is corrupt.
+    :raises DiskFailed, NoSpace: if the database cannot be read or written.
     """
     try:
         with grid_errors(path):
@@ -86,9 +86,9 @@ def check_integrity(database: sqlite3.Connection) -> None:
 
 
 class CorruptionGuard:
-    """A context manager that stops the head if a read finds the state corrupt.
+    """A context manager that stops the head if a read finds the metadata database corrupt.
 
-    Background tasks that read the state pass their errors to :meth:`ends` instead.
+    Background tasks that read the database pass their errors to :meth:`ends` instead.
 
     :param fail: called with the error that stops the head.
     """
@@ -97,7 +97,9 @@ class CorruptionGuard:
         self._fail = fail
 
     def ends(self, error: BaseException | None) -> bool:
-        """Stop the head if an error shows that its state is corrupt, and return whether it did."""
+        """Stop the head if an error shows that its database is corrupt; return whether it
+        stopped.
+        """
         damage = as_corruption(error)
         if damage is not None:
             self._fail(damage)

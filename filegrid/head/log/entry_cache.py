@@ -9,7 +9,9 @@ from filegrid.head.log.entry import EncodedEntry
 from filegrid.head.log.journal import LogSizes
 
 SPARE_ENTRIES = 64
-"""The number of entries kept although no head needs them: the typical lag after an election."""
+"""The number of log entries that stay cached after every head has them. It covers a follower's
+typical lag after an election.
+"""
 
 
 class EntryCache:
@@ -37,7 +39,7 @@ class EntryCache:
         return self._entries[start : start + limit]
 
     def take_back(self, index: int) -> None:
-        """Remove the entry `index` and all later ones."""
+        """Remove the log entry `index` and all later ones from the cache."""
         while self._entries and self._entries[-1].index >= index:
             self._entries.pop()
             self._ends.pop()

@@ -1,4 +1,4 @@
-"""A head's copy of the replicated log, and the loop that applies it to the state.
+"""A head's copy of the replicated log, and the loop that applies it to the metadata database.
 
 Entries are appended by this head while it leads, or received from the leader otherwise. Once an
 entry is committed by a majority and is on stable storage here, it is applied, in order and exactly
@@ -32,8 +32,8 @@ from filegrid.runtime import Runtime
 T = TypeVar("T")
 
 LONG_LOG_CHECKPOINT_FACTOR = 50
-"""The factor by which checkpoints become more frequent while the log is long. A checkpoint then
-still costs only a few percent of applying the entries since the last one.
+"""The factor by which checkpoints become more frequent while the log exceeds its usual number of
+segments. A checkpoint then still costs only a few percent of applying the entries since the last.
 """
 
 INLINE_SPACE_FACTOR = 3
@@ -57,7 +57,10 @@ _log = Logger()
 
 
 class HeadLog:
-    """A head's log, used on the reactor thread. Blocking work runs in "journal" and "state" lanes.
+    """A head's copy of the replicated log, used on the reactor thread.
+
+    Blocking work runs on worker threads: the "journal" lane for the log files, and the "state" lane
+    for the metadata database.
 
     :param journal: an open journal, from now on used only in its lane.
     :param founder: the head that may elect itself alone if the grid does not exist yet.
@@ -157,7 +160,9 @@ class HeadLog:
 
     @property
     def configuration_index(self) -> int:
-        """The index of the newest configuration's entry; 0 if it was loaded from the state."""
+        """The log index of the latest change to the voters; 0 if they were loaded from the
+        database.
+        """
         return self._configurations[-1][0]
 
     @property
@@ -178,8 +183,9 @@ class HeadLog:
 
     @property
     def is_disk_stalled(self) -> bool:
-        """Whether the local disk has stalled on entries that other heads, which could lead,
-        have.
+        """Whether the local disk is stalled on log entries that other heads have already stored.
+
+        One of those heads could then take over as leader.
         """
         lacks_some = self.commit_index > self.position.index
         return lacks_some and self.disk_waits_seconds > STUCK_SECONDS
@@ -253,7 +259,7 @@ class HeadLog:
 
     @property
     def founding(self) -> bytes:
-        """The id of the grid creation that this log belongs to; empty until it is known."""
+        """The random id chosen when this log's grid was created; empty until it is known."""
         if not self._founding:  # immutable once known
             self._founding = bytes.fromhex(self._namespace.registers().founding)
         return self._founding
@@ -327,7 +333,7 @@ class HeadLog:
             self._journal_work.remove(begun_at)
 
     async def _run_with_retry(self, work: Callable[..., T], *arguments: object) -> T:
-        """Run work in the journal lane, retrying while no file descriptor is available."""
+        """Run work on the log's I/O thread, retrying while no file descriptor is available."""
         while True:
             try:
                 return await self._journal_lane.run(work, *arguments)
@@ -342,7 +348,7 @@ class HeadLog:
             self._track(one.entry)
 
     def _track(self, entry: Entry) -> None:
-        """Track the commands that take effect as soon as they are appended, committed or not."""
+        """Process a log entry whose command takes effect when it is appended, before it commits."""
         kind = entry.command.WhichOneof("change")
         if kind == "raise_level":
             level = max(self.level, entry.command.raise_level.level)
@@ -356,7 +362,7 @@ class HeadLog:
             self.moved()
 
     async def replace_state(self, replace: Callable[[], None], index: int, epoch: int) -> None:
-        """Continue from another head's snapshot, which ends with entry `index` of `epoch`.
+        """Install another head's database snapshot, which ends with log entry `index` of `epoch`.
 
         :param replace: durably installs the snapshot. It blocks, and runs in the state lane.
         """
@@ -486,7 +492,7 @@ class HeadLog:
             yield
 
     async def _checkpoint_if_due(self) -> None:
-        """Checkpoint the state, and compact only entries that are durable without the log (R8).
+        """Checkpoint the metadata database if due, and delete the log entries that it covers (R8).
 
         If possible, retain the entries that a follower still needs. Otherwise it would need a
         snapshot, and again repeatedly if the log turns over during each transfer.

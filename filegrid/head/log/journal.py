@@ -1,4 +1,4 @@
-"""The on-disk log of a head: segment files that are synced one group at a time (R8).
+"""The on-disk log of a head: segment files that are synced one group of entries at a time (R8).
 
 Each segment is named after the index of its first entry, in 20 decimal digits.
 :mod:`filegrid.head.log.segment` describes the format.
@@ -87,7 +87,7 @@ class Journal:
 
     @classmethod
     def open(cls, disk: Disk, folder: str, sizes: LogSizes = DEFAULT_SIZES) -> Journal:
-        """Open and verify the whole log, discarding a torn, unacknowledged last group.
+        """Open and verify the whole log, discarding a last write that a crash left incomplete.
 
         :raises IntegrityError: for any other corruption (R3).
         :raises UnsupportedVersion: for a log written by a later release (R24).
@@ -120,7 +120,9 @@ class Journal:
 
     @property
     def is_long(self) -> bool:
-        """Whether the log has more segments than usual."""
+        """Whether the log has more segment files than `LogSizes.segments`, so a checkpoint is
+        urgent.
+        """
         return len(self._segments) > self.sizes.segments
 
     @property
@@ -145,7 +147,7 @@ class Journal:
 
     @property
     def is_filling(self) -> bool:
-        """Whether the log is over half its limit, so that file data should bypass it."""
+        """Whether the log is over half its size limit, so that inline writes should be refused."""
         return 2 * len(self._segments) > MAX_GROWTH_FACTOR * self.sizes.segments
 
     def free_bytes(self) -> int:
@@ -177,7 +179,7 @@ class Journal:
         return found
 
     def append(self, entries: Sequence[EncodedEntry]) -> None:
-        """Append one non-empty group, and return once it is on stable storage (R16).
+        """Append one or more entries as a group, and return once they are on stable storage (R16).
 
         After a failure the journal rejects all writes, because the contents of the disk are
         unknown.
@@ -203,7 +205,7 @@ class Journal:
                 segment.add(describe_group(group, segment.end))
 
     def preallocate(self) -> bool:
-        """Write zeros where the next groups will go (:mod:`filegrid.head.log.preallocation`).
+        """Write zeros after the end of the log (:mod:`filegrid.head.log.preallocation`).
 
         :returns: whether any were written. None are if enough space is preallocated, the disk is
             full, or nothing was appended since the segment was opened or truncated.
@@ -252,7 +254,7 @@ class Journal:
     def compact_below(self, index: int) -> None:
         """Remove the segments, except the last, that hold only entries below `index`.
 
-        The caller must have made the state durable up to that index (R8).
+        The caller must have checkpointed the metadata database up to that index (R8).
 
         :raises DiskFailed: if a removal or sync fails.
         """
@@ -261,7 +263,9 @@ class Journal:
                 self._remove(self._segments.pop(0))
 
     def begin_at(self, index: int) -> None:
-        """Discard all entries and restart the log at `index`. The state must cover earlier ones.
+        """Discard all entries and restart the log at `index`.
+
+        The metadata database must already include all earlier entries.
 
         :raises DiskFailed: if a write or sync fails.
         """
@@ -325,7 +329,8 @@ class Journal:
 
     @contextmanager
     def _writing(self, *, opens: bool = True) -> Iterator[None]:
-        """Make any failure permanent, since a failed write leaves the disk state unknown (R16).
+        """Guard a log write. If it fails, the log's contents are unknown, so refuse all others
+        (R16).
 
         :param opens: whether the block needs a file descriptor. If none is available, it is not
             run.

@@ -20,7 +20,7 @@ class Preallocator:
         self._tasks = Tasks("preallocating the log", log.ends)
 
     def turn(self) -> None:
-        """Start preallocating if nothing was appended since the previous call."""
+        """Start preallocating log space if no entry was appended since the previous call."""
         index = self._log.last_index
         is_quiet, self._seen_index = index == self._seen_index, index
         if is_quiet and index != self._done_index and not len(self._tasks):

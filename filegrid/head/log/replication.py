@@ -54,8 +54,8 @@ election result is about to arrive, and commits may be waiting for that head.
 """
 
 COMMIT_NOTICE_SECONDS = 0.02
-"""The delay, or up to twice it, before a commit index that no later entry carried is sent by
-itself. Entries are never delayed.
+"""How long the leader waits for a new log entry to carry its commit index to the followers, before
+sending the index by itself. The wait can be twice this long. Entries are never delayed.
 """
 
 _log = Logger()
@@ -188,7 +188,7 @@ class LogReplicator:
         return peer.matched if peer is not None else 0
 
     def lacks_room(self, is_short: bool) -> bool:
-        """Return whether no majority of the voters has disk space for more metadata.
+        """Return whether too few voting heads have disk space for more metadata to form a quorum.
 
         :param is_short: whether this head is short of space.
         """
@@ -209,7 +209,7 @@ class LogReplicator:
         return [(member.name, peer.certificate_expires_ms) for member, peer in self._peers.items()]
 
     def serve(self, members: Collection[Member]) -> None:
-        """Replicate to exactly these heads from now on."""
+        """Set the heads to which the log is replicated, starting and stopping senders as needed."""
         for member in set(self._peers) - set(members):
             _resume(self._peers.pop(member))  # wake its sender so that it exits
         for member in sorted(members, key=lambda one: one.name):  # sorted for determinism
@@ -224,7 +224,7 @@ class LogReplicator:
         self.tell()
 
     def tell(self) -> None:
-        """Update the commit index and send any new entries."""
+        """Update the commit index, and send any new log entries to the followers."""
         self.count()
         self._wake()
 
@@ -240,7 +240,7 @@ class LogReplicator:
             self._wake()
 
     def _wake(self) -> None:
-        """Wake the senders that have something to send."""
+        """Wake the replication task of each follower for which there is something to send."""
         for peer in list(self._peers.values()):
             if peer.wakeup is not None and self._has_work_for(peer):
                 _resume(peer)
@@ -254,11 +254,14 @@ class LogReplicator:
         return min((peer.matched - 1 for peer in reached), default=self._log.last_index)
 
     def end(self) -> None:
-        """Stop committing, because the local log may now receive another leader's entries."""
+        """Stop advancing the commit index, because this head is no longer the leader.
+
+        Its log may now receive another leader's entries.
+        """
         self._ended = True
 
     async def ended(self) -> None:
-        """Wait until all senders have stopped."""
+        """Wait until the replication tasks of all followers have stopped."""
         await self._tasks.stop()
         if self._commit_timer is not None:
             self._commit_timer.cancel()
@@ -288,7 +291,7 @@ class LogReplicator:
                 await self._runtime.sleep(RETRY_SECONDS)
 
     def _last_for(self, member: Member) -> int:
-        """Return the last index that may be sent to a head now."""
+        """Return the index of the last log entry that may be sent to a head now."""
         return self._log.last_index if member in self.voters else self._log.commit_index
 
     def _has_work_for(self, peer: _Peer) -> bool:
@@ -300,7 +303,10 @@ class LogReplicator:
         )
 
     def _schedule_commit_notice(self) -> None:
-        """Schedule one timer for many commits: even a cancelled timer wakes the reactor."""
+        """Schedule sending the commit index to the followers.
+
+        One timer serves many commits, because even a cancelled timer wakes the reactor.
+        """
         if self._commit_timer is None:
             self._commit_timer = self._runtime.clock.callLater(
                 COMMIT_NOTICE_SECONDS, self._fall_due, self._log.commit_index

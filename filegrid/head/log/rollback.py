@@ -47,7 +47,9 @@ class DiskProgress:
 
 @dataclass(slots=True, kw_only=True)
 class _PeerRecord:
-    """The reports of one incarnation, from its newest process and from earlier ones."""
+    """The disk progress that one peer has reported, from its current process and from earlier
+    ones.
+    """
 
     boot_count: int
     run: bytes
@@ -56,7 +58,9 @@ class _PeerRecord:
 
 
 class RollbackDetector(NoService):
-    """One head's record of its peers' disks, and the service of the links that it dials to them.
+    """The detector of peer heads whose disk was restored from an older copy.
+
+    It is also the service of the links that this head dials to its peers.
 
     :param name: this head's name.
     :param on_outdated: called if a peer reports that this head's disk was rolled back.
@@ -68,7 +72,7 @@ class RollbackDetector(NoService):
         self._known: dict[Member, _PeerRecord] = {}
 
     def link_up(self, link: Link) -> None:
-        """Check a peer's HELLO against its earlier reports.
+        """Check that a connecting head has not lost log entries or epochs that it reported earlier.
 
         :raises OutdatedDisk: if the peer's disk has been rolled back.
         """
@@ -104,7 +108,9 @@ class RollbackDetector(NoService):
             known.reported, known.reported_before = DiskProgress(), reported_before
 
     def link_down(self, link: Link, error: GridError) -> None:
-        """Handle a lost link, which the peer may have refused because of a rollback here."""
+        """Handle a lost link, which the peer may have refused because this head's disk is
+        outdated.
+        """
         if isinstance(error, OutdatedDisk) and error.subject == self._name:
             self._on_outdated(error)
 
@@ -114,7 +120,7 @@ class RollbackDetector(NoService):
         return DiskProgress() if known is None else known.reported | known.reported_before
 
     def hear(self, link: Link, progress: DiskProgress) -> None:
-        """Record a peer's report of what is on its disk."""
+        """Record the log index and epoch that a peer reports to have on its disk."""
         hello = link.peer_hello
         known = self._known.get(peer_member(link))
         if known is None or hello is None:

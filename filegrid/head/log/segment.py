@@ -40,7 +40,7 @@ from filegrid.runtime import File
 from filegrid.storage.data_folder import REJOIN_ADVICE
 
 MAX_GROUP_BYTES = 128 * 1024 * 1024
-"""The largest valid group, well above any commit group or command. A larger one is corrupt."""
+"""The largest valid group of log entries, far above any real one. A larger group is corrupt."""
 
 _HEADER = struct.Struct(">6sHQ")
 _GROUP = struct.Struct(">4sIQQQ")
@@ -71,10 +71,10 @@ def _checksum(*pieces: bytes | memoryview) -> bytes:
 
 
 def version_for(entries: Sequence[EncodedEntry]) -> int:
-    """Return the lowest segment version that may hold these entries.
+    """Return the lowest segment format version that may hold these log entries.
 
-    The first release would skip an entry that raises the level and misread the rest, so it must be
-    made to reject the whole log.
+    The first release would skip an entry that raises the feature level and misread the rest, so it
+    must be made to reject the whole log.
     """
     return 2 if any(one.entry.command.HasField("raise_level") for one in entries) else 1
 
@@ -100,7 +100,9 @@ def encode_group(entries: Sequence[EncodedEntry]) -> bytearray:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Group:
-    """The decoded header of a group, with its position in the segment."""
+    """The decoded header of a group of log entries written together, with its offset in the
+    segment.
+    """
 
     offset: int
     end: int
@@ -110,7 +112,7 @@ class Group:
 
 
 class Segment:
-    """The in-memory index of a segment's groups. The entries stay on disk."""
+    """The in-memory index of the entry groups in one log segment file. The entries stay on disk."""
 
     def __init__(self, path: str, first_index: int, version: int = 1) -> None:
         self.path = path
@@ -164,7 +166,7 @@ def _entries(group: bytes) -> Iterator[EncodedEntry]:
 
 
 def decode_group(data: bytes, offset: int) -> Group | None:
-    """Decode the group at `offset`, or return None if it is incomplete or corrupt."""
+    """Decode the group of log entries at `offset`; return None if it is incomplete or corrupt."""
     payload_at = offset + _GROUP_BYTES
     if payload_at > len(data):
         return None
@@ -181,7 +183,7 @@ def decode_group(data: bytes, offset: int) -> Group | None:
 
 
 def describe_group(group: bytearray, offset: int) -> Group:
-    """Describe the output of :func:`encode_group` as written at `offset`."""
+    """Return the decoded header of a group that :func:`encode_group` has built for `offset`."""
     _, length, first, last, epoch = _GROUP.unpack_from(group)
     end = offset + _GROUP_BYTES + length
     return Group(offset=offset, end=end, first_index=first, last_index=last, last_epoch=epoch)

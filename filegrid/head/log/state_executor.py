@@ -1,4 +1,4 @@
-"""Run work on the state in its own thread, or directly on the reactor if that is faster."""
+"""Run metadata database operations on a worker thread, or on the reactor if that is faster."""
 
 from __future__ import annotations
 
@@ -33,13 +33,16 @@ both the leader and the clients.
 """
 
 HOLD_SECONDS = 0.0
-"""The delay before an open transaction is committed: just after the responses are sent.
+"""The delay before a database transaction is committed, so that responses are sent first.
 
-A restarted head can trust its state, but does not know how much of its log was committed.
+The delay is minimal because a restarted head can trust its database, but does not know how much of
+its log was committed.
 """
 
 SHARED_SECONDS = 0.03
-"""The longest delay before an open transaction is committed while more entries are coming."""
+"""The longest delay before a database transaction is committed while more log entries are
+coming.
+"""
 
 LONG_TURN_SECONDS = 0.05
 SLOW_SECONDS = 10.0
@@ -67,9 +70,9 @@ def count_waits() -> float:
 
 
 class StateExecutor:
-    """The scheduler of work on the state, used on the reactor thread.
+    """The scheduler of metadata database operations, used on the reactor thread.
 
-    :param failure: returns the head's fatal error, if any. The state may then be incomplete.
+    :param failure: returns the head's fatal error, if any. The database may then be incomplete.
     :param fail: called with an error that must stop the head.
     :ivar leads: whether this head leads, so that clients are waiting for entries to be applied.
     """
@@ -108,7 +111,7 @@ class StateExecutor:
             return self._namespace.apply(entries, hold=True)
 
     async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """Run work in the state lane. Meanwhile the reactor reads the last committed state."""
+        """Run a function on the database thread. Meanwhile the reactor reads the last commit."""
         self.commit()
         if (failure := self._failure()) is not None:
             raise failure
@@ -124,7 +127,7 @@ class StateExecutor:
         return self._clock.seconds() < self._full_until
 
     async def run_unless_full(self, work: Callable[[], T]) -> T | None:
-        """Run optional work in the state lane, tolerating a full disk.
+        """Run a non-essential function on the database thread, tolerating a full disk.
 
         The head can continue, because the log retains all that the database lacks (R8), and
         removals still work (R22).
@@ -146,7 +149,7 @@ class StateExecutor:
 
     @asynccontextmanager
     async def whole(self) -> AsyncIterator[None]:
-        """Keep the database complete, including inline data, while the block copies it."""
+        """Keep all inline data in the database while the `with` block copies the database."""
         self._namespace.copies += 1
         try:  # the thread continues even if the caller is cancelled
             await shielded(self.run(self._namespace.persist_inline))
@@ -181,7 +184,7 @@ class StateExecutor:
 
     @property
     def _applies_on_reactor(self) -> bool:
-        """Whether cheap entries are applied on the reactor, which saves two thread switches."""
+        """Whether small log entries are applied on the reactor, which saves two thread switches."""
         is_able = self.leads and not self._in_lane and self._failure() is None
         return is_able and self._clock.seconds() >= self._slow_until
 

@@ -1,8 +1,8 @@
-"""Send a snapshot of the state to a head that is too far behind, and install it there.
+"""Send a snapshot of the metadata database to a head that is too far behind, and install it there.
 
-A marker file lets a head recover from a crash during installation. The state is replaced in one
-transaction, after which the old log is obsolete. Without the marker, a state that is ahead of the
-log means that the log has lost entries (R3).
+A marker file lets a head recover from a crash during installation. The database is replaced in one
+transaction, after which the old log is obsolete. Without the marker, a database that is ahead of
+the log means that the log has lost entries (R3).
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _MARKER = "taking-in-state"
 
 
 class StateSender:
-    """The leader's side of a state transfer: it writes a snapshot and sends it in pieces.
+    """The leader's side of a snapshot transfer: it dumps its database and sends it in pieces.
 
     :param database: the path of the namespace database.
     :param whole: returns a context in which the database is complete, including inline data.
@@ -136,7 +136,9 @@ class StateSender:
 
 
 class StateReceiver:
-    """The follower's side of a state transfer: it receives a snapshot and installs it."""
+    """The follower's side of a snapshot transfer: it receives and installs the leader's
+    database.
+    """
 
     def __init__(
         self, runtime: Runtime, folder: DataFolder, log: HeadLog, namespace: Namespace
@@ -214,8 +216,9 @@ class StateReceiver:
             raise IntegrityError("the received snapshot does not match its digest", path)
 
     def _replace(self, path: str, index: int) -> None:
-        """Install the snapshot, in the state lane. After a crash, :func:`reconcile_log`
-        recovers.
+        """Install the snapshot, on the database thread.
+
+        After a crash, :func:`reconcile_log` completes the installation.
         """
         with grid_errors(path):
             replace_file(self._disk, self._folder.within(_MARKER), _mark(index))
@@ -237,9 +240,9 @@ class StateReceiver:
 
 
 def reconcile_log(disk: Disk, folder: DataFolder, journal: Journal, state: Namespace) -> None:
-    """Reconcile the log with the state before a head starts. This blocks.
+    """Make the log consistent with the metadata database before a head starts. This blocks.
 
-    :raises IntegrityError: if the log has lost entries that the state has applied (R3).
+    :raises IntegrityError: if the log has lost entries that the database has applied (R3).
     """
     marker = folder.within(_MARKER)
     applied_index = state.registers().applied_index
@@ -270,7 +273,7 @@ def reconcile_log(disk: Disk, folder: DataFolder, journal: Journal, state: Names
 
 
 def _restart_log(journal: Journal, state: Namespace) -> None:
-    """Restart the log just after the state's applied index."""
+    """Discard the log, and restart it after the last entry applied to the metadata database."""
     state.checkpoint()  # a killed process may not have synced its last commit
     journal.begin_at(state.registers().applied_index + 1)
 
@@ -280,7 +283,7 @@ def _mark(index: int) -> bytes:
 
 
 def clear_marker(disk: Disk, folder: DataFolder) -> None:
-    """Remove the installation marker once the state and the log are consistent."""
+    """Remove the snapshot installation marker once the database and the log are consistent."""
     marker = folder.within(_MARKER)
     with grid_errors(marker):
         _remove(disk, marker)

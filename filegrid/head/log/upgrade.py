@@ -23,7 +23,7 @@ from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 
 SOON_SECONDS = 0.5
-"""The interval at which the leader checks whether it can raise the level."""
+"""The interval at which the leader checks whether it can raise the log's feature level."""
 
 _log = Logger()
 
@@ -69,7 +69,7 @@ class RollingUpgrade:
         return found
 
     def behind(self, level: int) -> dict[str, str]:
-        """Return the heads that block raising the log to a level, with the reason."""
+        """Return the heads that are not known to support a feature level, each with the reason."""
         linked = {member: self._election.link_to(member) for member, _ in self._election.linked()}
         removed = {one.name for one in self._namespace.heads() if not one.wanted}
         found = {}
@@ -82,7 +82,7 @@ class RollingUpgrade:
         return dict(sorted(found.items()))
 
     def check(self, command: journal.Command) -> None:
-        """Check that the log's level allows a command.
+        """Check that the log's feature level is high enough for a command.
 
         :raises UnsupportedVersion: if a head does not support the command; the error names it.
         :raises Busy: if all heads support the command, but the level has not been raised yet.
@@ -116,7 +116,7 @@ class RollingUpgrade:
         )
 
     async def turn(self) -> None:
-        """Raise the log to the highest level that all heads support."""
+        """Raise the log's feature level to the highest that all heads support."""
         level = self._log.level
         while level < LATEST and not self.behind(level + 1):
             level += 1

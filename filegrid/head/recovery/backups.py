@@ -1,4 +1,4 @@
-"""Create online backups of a head's state.
+"""Create online backups of a head's metadata database.
 
 SQLite copies the database in one read transaction without holding the GIL, so the head keeps
 serving. The copy stays on disk until it has been read. Copies left by a crash are removed before
@@ -34,7 +34,7 @@ MAX_PIECE_BYTES = 256 * 1024
 """The most backup bytes per response. Encrypting more would noticeably stall the reactor."""
 
 MAX_DOWNLOADS = 2
-"""The most concurrent backups for operators. Each takes as much space as the state."""
+"""The most concurrent backups for operators. Each takes as much space as the metadata database."""
 
 IDLE_SECONDS = 60.0
 """The time after which a backup that is not being read is deleted."""
@@ -180,7 +180,7 @@ class Backups:
             await self.drop(download.backup)
 
     def expire(self) -> None:
-        """Delete the backups that have not been read recently."""
+        """Delete the temporary backup copies that have not been read for `IDLE_SECONDS`."""
         now = self._runtime.clock.seconds()
         for number, download in list(self._downloads.items()):
             is_made = download.backup is not None or download.failure is not None
@@ -242,7 +242,7 @@ class Backups:
 
 
 def describe(database: sqlite3.Connection, made_ms: int) -> wire.BackupHeader:
-    """Return the backup header for a state, without the file's length and digest."""
+    """Return the backup header for a metadata database, without the file's length and digest."""
     registers = read_registers(database)
     files, size = totals(database, ROOT)
     return wire.BackupHeader(

@@ -1,7 +1,8 @@
-"""Create the data folder of a new lineage's first head from an earlier lineage's state (R12).
+"""Create the first head's data folder of a restored grid from an earlier metadata database (R12).
 
-The new history continues from the end of that state under a higher lineage number. Chunk servers
-accept the new lineage and fence off the heads of the old one. Uploads in flight are aborted.
+A restore starts a new lineage: a history that continues from the end of that database under a
+higher lineage number. Chunk servers accept the new lineage and fence off the heads of the old one.
+Uploads in flight are aborted.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from filegrid.storage.data_folder import DataFolder
 from filegrid.storage.disk import grid_errors
 
 STATE = "namespace.sqlite"
-"""The name of the state database in a head's data folder."""
+"""The file name of the metadata database in a head's data folder."""
 
 LOG = "log"
 
@@ -43,10 +44,10 @@ _DROP_INVITATIONS = "DELETE FROM invitations"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NewLineage:
-    """The identity of the first head of a new lineage.
+    """The identity of the first head of a restored grid, which starts a new lineage.
 
-    :ivar had_grants: whether the old grid had access control. If the state has no grants they were
-        lost, and only operators have access until they create new ones.
+    :ivar had_grants: whether the old grid had access control. If the restored database has no
+        grants they were lost, and only operators have access until they create new ones.
     """
 
     grid_id: str
@@ -83,17 +84,17 @@ def begin_lineage(
     revoked: Iterable[Revocation] = (),
     nodes: Iterable[str] = (),
 ) -> Registers:
-    """Create the data folder `path` for the first head of a new lineage. This blocks.
+    """Create the data folder `path` for the first head of a restored grid. This blocks.
 
     A crash leaves the folder unusable, so the caller renames it into place once it is complete.
 
-    :param fill: creates the initial state at the given path.
-    :param revoked: revocations to add to those in the state.
+    :param fill: creates the initial metadata database at the given path.
+    :param revoked: revocations to add to those in the database.
     :param nodes: the nodes of the new grid, whose certificates must remain valid.
-    :returns: the new state's registers.
-    :raises AlreadyExists: if the folder already holds a state.
-    :raises WrongGrid: if the state belongs to another grid.
-    :raises InvalidRequest: if the lineage is not higher than the state's.
+    :returns: the new database's registers.
+    :raises AlreadyExists: if the folder already holds a metadata database.
+    :raises WrongGrid: if the database belongs to another grid.
+    :raises InvalidRequest: if the new lineage number is not higher than the database's.
     """
     head = Identity(grid_id=birth.grid_id, role=Role.HEAD, name=birth.name)
     folder = DataFolder.open(disk, path, identity=head, create=True, rng=birth.rng)

@@ -49,7 +49,10 @@ class RebuildResult:
 
 
 def initialize_empty_state(database: sqlite3.Connection, grid_id: str) -> None:
-    """Initialize an empty state as if one entry had been applied, when there is no backup."""
+    """Initialize an empty metadata database for a rebuild without a backup.
+
+    The database appears to have applied one log entry.
+    """
     registers = RegisterFile(database)
     registers.now.grid_id = grid_id
     registers.now.applied_epoch = registers.now.applied_index = 1
@@ -57,7 +60,7 @@ def initialize_empty_state(database: sqlite3.Connection, grid_id: str) -> None:
 
 
 def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int) -> RebuildResult:
-    """Add the salvaged file versions to a state. This blocks.
+    """Add the file versions found on chunk servers to a metadata database. This blocks.
 
     :param replication: the default for versions that do not record their replication.
     """
@@ -93,7 +96,9 @@ class _Rebuilder:
         self._level = Level.FIRST
 
     def end_uploads(self) -> None:
-        """Drop the backup's staged chunks, which the salvage finds again."""
+        """Drop the backup's unfinished uploads. The scan of the chunk servers finds their
+        chunks.
+        """
         for session in all_sessions(self._database):
             self._contents.end_uploads(session)
 

@@ -169,10 +169,10 @@ class Salvage:
         )
 
     def _with_inherited(self, content: _Content) -> tuple[dict[int, Chunk], Attributes | None]:
-        """Return a version's chunks and attributes, including those that it inherited.
+        """Return a file version's chunks and attributes, including those of its base versions.
 
-        An intermediate version can leave no trace, if the next append rewrote its only short chunk.
-        The search therefore follows each inherited chunk to the version that wrote it.
+        An intermediate version can leave no trace, if the next append rewrote its only partial
+        chunk. The search therefore follows each inherited chunk to the version that wrote it.
         """
         chunks = self._own(content)
         attributes = content.attributes
@@ -231,7 +231,7 @@ def _chunk_bytes(chunks: Sequence[Chunk]) -> int:
 
 
 def _runs(chunks: dict[int, Chunk], chunk_bytes: int) -> Iterator[tuple[int, list[Chunk]]]:
-    """Yield the runs of consecutive chunks. A short chunk always ends its run."""
+    """Yield the runs of consecutive chunks. A chunk shorter than `chunk_bytes` ends its run."""
     run: list[Chunk] = []
     first = 0
     for place in sorted(chunks):

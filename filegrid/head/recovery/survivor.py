@@ -1,4 +1,4 @@
-"""Recover the state from a surviving head's data after a majority of the heads is lost."""
+"""Recover the metadata from a surviving head's data folder after a majority of heads is lost."""
 
 from __future__ import annotations
 
@@ -20,17 +20,17 @@ from filegrid.storage.disk import grid_errors, read_file, replace_file
 
 
 def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
-    """Apply the whole log to the state, and describe the result. This blocks.
+    """Apply a surviving head's whole log to its metadata database. This blocks.
 
     Without a quorum it is unknown which of the last entries were committed, so all are applied. If
     this head was up to date, they include every acknowledged change; clients were promised nothing
     about the others.
 
     :param path: a copy of the head's data folder that no head is using.
-    :returns: the state's header, and the number of inline files lost with a corrupt part of the
-        log.
-    :raises sqlite3.DatabaseError: if the state is corrupt.
-    :raises GridError: if the state or the log cannot be read.
+    :returns: a backup header that describes the database, and the number of inline files lost with
+        a corrupt part of the log.
+    :raises sqlite3.DatabaseError: if the database is corrupt.
+    :raises GridError: if the database or the log cannot be read.
     """
     with grid_errors(path), closing(disk.database(f"{path}/{STATE}")) as database:
         check_integrity(database)
@@ -55,9 +55,9 @@ def catch_up(disk: Disk, path: str) -> tuple[BackupHeader, int]:
 def _open_intact_log(disk: Disk, folder: str, state: Namespace) -> Journal:
     """Open the intact part of a possibly corrupt log.
 
-    Keep the entries after the corruption if the state already covers it, and otherwise those before
-    it. Unflushed inline data exists only in the log, so it is replayed from applied entries before
-    they are discarded.
+    Keep the entries after the corruption if the metadata database already covers the damaged ones,
+    and otherwise those before it. Unflushed inline data exists only in the log, so it is replayed
+    from applied entries before they are discarded.
     """
     while True:
         try:
@@ -88,7 +88,7 @@ def _open_intact_log(disk: Disk, folder: str, state: Namespace) -> Journal:
 
 
 def _continues_state(log: Journal, state: Registers) -> bool:
-    """Return whether the log continues from the state, which may be an installed snapshot."""
+    """Return whether the log continues from the last entry that the database has applied."""
     if log.first_index > log.last_index or not log.first_index <= state.applied_index + 1:
         return False
     if log.first_index == state.applied_index + 1:

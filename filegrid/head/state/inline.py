@@ -40,7 +40,9 @@ class InlineData(NamedTuple):
 
 
 class InlineLookup(ChainMap[bytes, InlineData]):
-    """A view of in-memory inline data that one thread can read while another applies entries."""
+    """A view of in-memory inline data that one thread can read while another applies log
+    entries.
+    """
 
     def get(self, key: bytes, default: Any = None) -> Any:
         """Look up a key once in each map. ChainMap.get looks twice, which would race."""
@@ -95,7 +97,7 @@ class InlineStore:
         self._added: list[bytes] = []  # added in this transaction; `_taken` holds the removed
         self._taken: dict[bytes, InlineData] = {}
         self.readable = InlineLookup(self.in_memory, self._taken)
-        """The data for readers that see the database as it was before this transaction."""
+        """The inline data for readers that see the database as it was before this transaction."""
 
     @property
     def _has_written(self) -> bool:
@@ -151,7 +153,7 @@ class InlineStore:
         return flushed
 
     def write(self, content_ids: Iterable[bytes] | None = None) -> None:
-        """Move the inline data of these contents, or of all, from memory to the database."""
+        """Move the inline data of these file versions, or of all, from memory to the database."""
         wanted = self.in_memory if content_ids is None else self.in_memory.keys() & content_ids
         rows = [(one, 0, self._take(one).data) for one in sorted(wanted)]
         write_rows(self._database, _ADD, rows)
@@ -194,15 +196,15 @@ class InlineStore:
         return len(found)
 
     def add_placeholders(self) -> None:
-        """Insert empty placeholders for missing inline data, so that later entries still apply.
+        """Insert empty placeholders for lost inline data, so that later log entries can be applied.
 
-        Some of those entries may show that the data was flushed.
+        Some of those entries may show that the data had been flushed to chunk servers.
         """
         self.write()
         self._database.execute(_ADD_PLACEHOLDERS, (first_extent(0),))
 
     def mark_lost(self) -> int:
-        """Declare the remaining placeholders lost, by giving them ids that no chunk server has.
+        """Mark inline data that could not be recovered as lost, with chunk ids that no server has.
 
         :returns: the number of lost chunks.
         """
@@ -218,12 +220,12 @@ class InlineStore:
     # Transactions
 
     def end(self) -> None:
-        """Clear the undo information after a commit."""
+        """Clear the record of in-memory changes once the transaction has been committed."""
         self._added.clear()
         self._taken.clear()
 
     def forget(self) -> None:
-        """Undo the in-memory changes after a rollback."""
+        """Undo the changes to in-memory inline data after a transaction rollback."""
         self.in_memory.update(self._taken)
         for content_id in self._added:
             self.in_memory.pop(content_id, None)
@@ -231,7 +233,7 @@ class InlineStore:
 
 
 def check_inline(publish: wire.Publish, replication: int) -> None:
-    """Validate a publish with inline data, which must be the file's only chunk.
+    """Validate a file write with inline data, which must be the file's only chunk.
 
     The leader has already verified the data against its digest.
 

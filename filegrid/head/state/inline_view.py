@@ -71,7 +71,7 @@ def keys_of(
 def unflushed_chunks(
     database: sqlite3.Connection, in_memory: Mapping[bytes, InlineData], wanted: Sequence[ChunkKey]
 ) -> list[UnflushedChunk]:
-    """Return those of the wanted chunks that are still unflushed, in the same order."""
+    """Return those of the given inline chunks that are not yet on chunk servers, in order."""
     folders: dict[int, tuple[list[str] | None, wire.Spread.ValueType]] = {}
     found: dict[ChunkKey, UnflushedChunk] = {}
     for row in list(read_rows(database, _UNFLUSHED, wanted)):

@@ -34,7 +34,7 @@ class InvitationRow(NamedTuple):
     role: str
     name: str
     ends_ms: int
-    """The expiry, in log time."""
+    """The time at which the invitation expires, on the replicated log's clock."""
     public_key: bytes
     """The public key that redeemed the invitation; empty while it is unused."""
 
@@ -91,7 +91,7 @@ def find(database: sqlite3.Connection, invitation: bytes) -> InvitationRow | Non
 
 
 def revoke(database: sqlite3.Connection, name: str) -> None:
-    """Delete the invitations issued to or by a revoked name."""
+    """Delete the invitations issued to or by a client or node whose certificate was revoked."""
     database.execute(_REVOKE, (name,))
 
 

@@ -37,16 +37,19 @@ PAGE_BYTES = 3 * 1024 * 1024
 """The size limit of a page, including keys and attributes, so that it fits in a frame."""
 
 _NODE_BYTES = 200
-"""The size of a node without its path and attributes."""
+"""The estimated bytes that a listed file takes in a response, excluding its path and attributes."""
 
 MAX_SKIPPED_FOLDERS = 2000
-"""The most non-key folders traversed for one page. The caller then requests the next page, which
-lets the head serve other requests in between.
+"""The most folders that one page of an S3 listing traverses without listing them. The caller then
+requests the next page, which lets the head serve other requests in between.
 """
 
 
 class ListedKey(NamedTuple):
-    """A key with its node or, without a node, a common prefix or a traversed non-key folder."""
+    """An item of an S3 listing: a key with its file or folder.
+
+    An item without a node is a common prefix, or a folder that was traversed but is not a key.
+    """
 
     key: bytes
     node: NodeRow | None
@@ -119,7 +122,7 @@ def list_keys(
         return key[: at + len(delimiter)] if at >= 0 else b""
 
     def is_group(key: bytes, folder: NodeRow) -> bool:
-        """Return whether a folder is rolled up into a group and is known to contain keys."""
+        """Return whether a folder is listed as a common prefix and is known to contain keys."""
         return bool(group_of(key)) and has_files(folder.id)
 
     following = _behind(after) if after and group_of(after) == after else after + b"\0"
@@ -142,7 +145,9 @@ def _behind(group: bytes) -> bytes:
 
 
 class _Walk:
-    """A preorder walk from `start` that yields (key, node), or (key, None) for non-key folders.
+    """A preorder traversal of the folder tree from the key `start`.
+
+    It yields (key, node), or (key, None) for a folder that is not itself an S3 key.
 
     :param is_group: selects, by key, further folders to yield with their node.
     """
@@ -180,7 +185,9 @@ class _Walk:
         return self._mark.decode() in Attributes.FromString(attributes).metadata
 
     def leave(self, group: bytes) -> bool:
-        """Skip all keys with this prefix. Return False if they are not exactly one folder."""
+        """Skip all keys with this prefix. Return False if the prefix is not exactly a folder's
+        path.
+        """
         while self._stack and self._stack[-1][0].startswith(group):
             if self._stack.pop()[0] == group:
                 return True
@@ -220,7 +227,7 @@ def _step(above: bytes, node: NodeRow) -> _Step:
 
 
 def _folder(children: Children, parent: int, name: bytes) -> list[NodeRow]:
-    """Return a list of the subfolder with this name, which is empty if there is none."""
+    """Return a list that holds the subfolder with this name, or an empty list if there is none."""
     return [one for one in children(parent, name, 1) if one.name == name and one.is_folder]
 
 

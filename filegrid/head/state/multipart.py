@@ -20,12 +20,14 @@ from filegrid.protocol.wire.values_pb2 import Attributes
 
 
 def is_upload(names: Sequence[str]) -> bool:
-    """Return whether a path is that of an upload's folder."""
+    """Return whether a path is the folder that holds the parts of a multipart upload."""
     return len(names) > 1 and names[-2] == UPLOADS
 
 
 def with_initiator(attributes: Attributes, asker: Asker) -> Attributes:
-    """Return a copy of a new upload's attributes that names its initiator."""
+    """Return a copy of a multipart upload folder's attributes that records who started the
+    upload.
+    """
     named = Attributes()
     named.CopyFrom(attributes)
     named.metadata[INITIATOR] = asker.name

@@ -31,14 +31,18 @@ a much longer WAL slows reads.
 
 MAX_KNOWN_NAMES = 256
 MAX_KNOWN_NODES = 1024
-"""The most nodes per name in the permission cache, which then uses at most about 25 MiB."""
+"""The most files and folders per client in the permission cache, which limits it to about 25
+MiB.
+"""
 
 PERMISSION_CHANGING = frozenset({"set_grant", "rename", "remove", "restore_trash", "purge_trash"})
-"""The commands that can change permissions on existing folders, and so clear the cache."""
+"""The commands that can change permissions on existing folders, and so clear the permission
+cache.
+"""
 
 
 class Namespace(NamespaceView):
-    """The files, manifests, sessions and servers of a grid.
+    """The metadata database: the files, manifests, sessions and servers of a grid.
 
     The same entries produce the same state on every head, whenever and however often they are
     applied. All times are log time (R9).
@@ -63,7 +67,9 @@ class Namespace(NamespaceView):
         self._dispatcher = CommandDispatcher(database, self._registers)
         self._inline = self._dispatcher.inline.readable
         self.copies = 0
-        """The number of database copies in progress. While nonzero, inline data is written too."""
+        """The number of database copies in progress. During a copy, inline data is written to the
+        database as well.
+        """
         self._written_back_rows = 0
         self._is_open = self._dispatcher.is_open
         self._rights: dict[str, dict[int, Right]] = {}
@@ -80,7 +86,9 @@ class Namespace(NamespaceView):
 
     @property
     def applied_index(self) -> int:
-        """The last applied index, for the applying thread. Others use :meth:`registers`."""
+        """The index of the last applied log entry. Only the thread that applies entries may read
+        it; other threads use :meth:`registers`.
+        """
         return self._registers.now.applied_index
 
     @property
@@ -101,7 +109,7 @@ class Namespace(NamespaceView):
         return AuthorizedView(self, asker, known)
 
     def _known_rights(self, name: str) -> dict[int, Right]:
-        """Return a name's mutable permission cache, which may be momentarily stale."""
+        """Return a client's mutable permission cache, which may be momentarily stale."""
         # A request that still holds an invalidated cache adds only to that discarded copy.
         rights = self._rights
         if len(rights) >= MAX_KNOWN_NAMES:
@@ -114,7 +122,7 @@ class Namespace(NamespaceView):
     def apply(
         self, entries: Sequence[journal.Entry], *, hold: bool = False
     ) -> list[journal.Outcome]:
-        """Apply entries and update the applied index in one transaction (R8).
+        """Apply log entries to the database and update the applied index in one transaction (R8).
 
         :param hold: leave the transaction open for later entries and defer the writes, which cost
             more than computing the outcomes. Until :meth:`commit`, only this thread may read or
@@ -159,7 +167,7 @@ class Namespace(NamespaceView):
 
     @contextmanager
     def _rollback_on_error(self) -> Iterator[None]:
-        """Roll the state back to the last commit if the block fails.
+        """Roll the metadata database back to the last commit if the block fails.
 
         :raises Unavailable: if that undoes outcomes already reported, which stops this head.
         """
@@ -197,7 +205,7 @@ class Namespace(NamespaceView):
         self._write(self._dispatcher.inline.add_placeholders)
 
     def mark_inline_lost(self) -> int:
-        """Declare unflushed placeholders lost. Their files remain and report missing chunks.
+        """Mark unrecoverable inline data as lost. Its files remain and report missing chunks.
 
         :returns: the number of lost chunks.
         """
@@ -231,7 +239,7 @@ class Namespace(NamespaceView):
         self._database.execute("PRAGMA wal_checkpoint(PASSIVE)")
 
     def replace(self, read: Callable[[int], bytes]) -> None:
-        """Durably replace the state with another head's snapshot. Call :meth:`checkpoint` next.
+        """Durably replace the database with another head's snapshot. Call :meth:`checkpoint` next.
 
         :param read: returns the next n bytes of the stream from :func:`.snapshot.pages`.
         :raises IntegrityError: if the stream is invalid; the state is then unchanged.

@@ -1,4 +1,6 @@
-"""Queries on the `nodes` table: path lookup, folder listing, and the path of a node."""
+"""Queries on the `nodes` table of files and folders: path lookup, folder listing, and paths by
+id.
+"""
 
 from __future__ import annotations
 
@@ -48,7 +50,8 @@ _NODE_BYTES = 512
 
 
 class NodeRow(NamedTuple):
-    """A node's row joined with that of its contents. The content fields of a folder are None.
+    """A file's or folder's row joined with that of its contents, whose fields are None for a
+    folder.
 
     :ivar attributes: the serialized wire.Attributes, if the node has any.
     """
@@ -90,7 +93,7 @@ class NodeRow(NamedTuple):
         return node
 
     def outcome(self, path: str, **more: Any) -> journal.Outcome:
-        """Return the outcome of a command that created or found this node.
+        """Return the result of a log command that created or found this file or folder.
 
         :param more: other fields of the outcome.
         """
@@ -222,7 +225,10 @@ def names_to(database: sqlite3.Connection, node: int) -> list[str] | None:
 
 
 def origin_path(path: str) -> str:
-    """Return the path to store with a chunk, or "" if moving a folder has made it too long."""
+    """Return the file path to record in a chunk's header, or "" if the path is too long.
+
+    A path can exceed the length limit when a folder above it is moved.
+    """
     return path if len(path.encode()) <= MAX_PATH_BYTES else ""
 
 

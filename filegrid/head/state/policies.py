@@ -1,4 +1,4 @@
-"""Folder policies: replication, spread, trash retention and quotas.
+"""Folder policies: replica count, spread over racks or hosts, trash retention and quotas.
 
 A folder inherits each unset value from its nearest ancestor that sets it, or else from the grid's
 settings. A quota counts everything below its folder except the trash. Nested quotas all apply.
@@ -123,7 +123,7 @@ def list_policies(database: sqlite3.Connection, after: int, limit: int) -> list[
 
 
 def work_left(database: sqlite3.Connection) -> int:
-    """Return the number of folders queued for scanning; 0 if all files match their policies."""
+    """Return the number of folders whose files may not have their policy's replica count yet."""
     count: int = database.execute(_COUNT_WORK).fetchone()[0]
     return count
 
@@ -223,7 +223,7 @@ class Policies:
     def moved(
         self, node: NodeRow, before: Policy | None, parent: int, default_replication: int
     ) -> list[bytes]:
-        """Apply the policy of `parent` to a node that has moved there.
+        """Apply the replication policy of the folder `parent` to a file or folder moved into it.
 
         :param before: the effective policy at the old location; None if unknown.
         :returns: the contents whose replication changed. Files below a folder are updated later.

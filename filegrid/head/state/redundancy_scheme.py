@@ -20,7 +20,7 @@ class Replicated:
     replicas: int
 
     def encode(self) -> int:
-        """Return the `replication` that stands for this scheme on the wire and on disk."""
+        """Return the integer `replication` that encodes this scheme on the wire and on disk."""
         return self.replicas
 
     def write_quorum(self, min_replicas: int) -> int:
@@ -37,9 +37,9 @@ RedundancyScheme: TypeAlias = Replicated
 
 @lru_cache(maxsize=MAX_REPLICATION + 1)  # millions of chunk records share a few instances
 def decode_scheme(replication: int) -> RedundancyScheme:
-    """Return the scheme that a `replication` from a request, a setting or a row stands for."""
+    """Decode the integer `replication` of a request, setting or row into a redundancy scheme."""
     return Replicated(replication)
 
 
 UNREFERENCED = decode_scheme(0)
-"""The scheme of a chunk that no file refers to."""
+"""The redundancy scheme of a chunk that no file refers to."""

@@ -87,7 +87,10 @@ class PermissionChecker:
             )
 
     def _by_link(self, share: shares.Share, kind: str, command: journal.Command) -> None:
-        """Allow a share link only to create files, and only if it and its creator permit that."""
+        """Check a command sent through a share link, which may only create files.
+
+        Both the link and the client that created it must have the permission to do so.
+        """
         if kind in UNRESTRICTED:
             return
         publish = command.publish
@@ -169,7 +172,9 @@ class PermissionChecker:
         self._discard(change.path, asker)
 
     def _restore_trash(self, change: wire.RestoreTrash, asker: journal.Asker) -> None:
-        """Check a restore like a move from the original folder. Trash ids can be guessed."""
+        """Require the permissions of a move from the item's original folder, since ids are
+        guessable.
+        """
         node, path = self._trash.find(change.trash_id)
         if right_at(self._database, asker, node.id) < Right.READ:
             raise no_such_trash(change.trash_id)

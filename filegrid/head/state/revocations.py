@@ -24,7 +24,7 @@ from filegrid.protocol.wire import access_pb2 as wire
 from filegrid.protocol.wire import journal_pb2 as journal
 
 MAX_REVOKED = 10_000
-"""The most revoked names. Every node fetches the whole list in one frame."""
+"""The most names on the certificate revocation list, which every node fetches in one frame."""
 
 NAME = re.compile(r"(?!\.{1,2}$)[A-Za-z0-9._-]{1,64}")
 """The syntax of a name in a certificate (:mod:`filegrid.net.pki.certificates`)."""
@@ -59,7 +59,7 @@ def is_known(database: sqlite3.Connection, name: str) -> bool:
 def merge_revocations(
     database: sqlite3.Connection, found: Iterable[wire.Revocation], nodes: Iterable[str]
 ) -> None:
-    """Merge the revocations found on chunk servers into a restored state, which may predate them.
+    """Add the revocations found on chunk servers to a restored database, which may predate them.
 
     :param nodes: the nodes of the new grid, whose revocations are cleared. They keep their
         certificates, even if the old grid had removed them or declared them lost.

@@ -1,7 +1,7 @@
-"""The SQLite schema of the namespace, and its scalar registers.
+"""The SQLite schema of the metadata database, and the scalar values ("registers") stored in it.
 
-The whole state is derived from the log and can be rolled forward from it (R8). Names and unique ids
-are BLOBs, so that SQLite sorts them bytewise.
+The whole database is derived from the log and can be rolled forward from it (R8). Names and unique
+ids are BLOBs, so that SQLite sorts them bytewise.
 """
 
 from __future__ import annotations
@@ -16,8 +16,8 @@ from filegrid.head.state.rows import write_rows
 from filegrid.levels import Level
 
 SCHEMA_VERSION = STATE_OF_FIRST_LEVEL
-"""The database's user_version at the log's first level (:mod:`filegrid.levels`). Each later level
-adds one, so a release that does not support the level rejects the state (R24).
+"""The database's user_version at the first feature level (:mod:`filegrid.levels`). Each later level
+adds one, so a release that does not support the level rejects the database (R24).
 """
 
 OLDEST_VERSION = 3
@@ -235,7 +235,7 @@ _LATER_TABLES: tuple[str, ...] = (
         PRIMARY KEY (content_id, position)
     ) WITHOUT ROWID""",
 )
-"""The tables of later levels, created if necessary whenever a state is opened.
+"""The tables added by later feature levels, created if necessary whenever the database is opened.
 
 They stay empty until the log reaches their level, so until then a head can be downgraded: the older
 release neither reads nor sends them. Never add a column to a table in `_TABLES`, because older
@@ -311,13 +311,16 @@ def _template() -> sqlite3.Connection:
 
 
 def set_level(database: sqlite3.Connection, level: int) -> None:
-    """Record the level in the caller's transaction, so that older releases reject the state."""
+    """Store the feature level as the schema version, so that older releases reject the database.
+
+    This runs in the caller's transaction.
+    """
     database.execute(f"PRAGMA user_version = {SCHEMA_VERSION + level - Level.FIRST}")
 
 
 @dataclass(slots=True, kw_only=True)
 class Registers:
-    """The scalar values of the namespace, stored in the `meta` table."""
+    """The grid-wide counters and identifiers stored in the metadata database's `meta` table."""
 
     grid_id: str = ""
     founding: str = ""
@@ -329,7 +332,9 @@ class Registers:
     last_node: int = TRASH
     last_session: int = 0
     forgotten_lineage: int = 0
-    """The last lineage whose unknown chunks an operator has allowed to be garbage-collected."""
+    """The last lineage (the grid's history between two restores) whose chunks may be
+    garbage-collected even if the metadata does not list them. An operator sets it.
+    """
     chunks: int = 0
     """The number of distinct chunks in published contents, including the trash."""
     level: int = Level.FIRST
@@ -354,7 +359,7 @@ class RegisterFile:
         self.load()
 
     def load(self) -> None:
-        """Reload the last committed values."""
+        """Reload the registers from the last committed transaction."""
         self.now = read_registers(self._database)
         self._saved = dict(self._database.execute(_READ_META))
 

@@ -85,14 +85,14 @@ def get_session(database: sqlite3.Connection, session: int) -> Session | None:
 
 
 def is_answered(database: sqlite3.Connection, once: wire.Once) -> bool:
-    """Return whether a change has already been applied and its result is recorded (R10)."""
+    """Return whether a client request has already been applied and its result is recorded (R10)."""
     return database.execute(_RESULT, (once.session, once.sequence)).fetchone() is not None
 
 
 def was_opened(registers: Registers, session: SessionId) -> bool:
-    """Return whether this lineage opened a session, which may since have ended (R12, R14).
+    """Return whether a session, live or ended, was opened since the last restore (R12, R14).
 
-    Sessions of earlier lineages count too, once an operator has discarded their unknown chunks.
+    Sessions from before a restore count too, once an operator has discarded their unknown chunks.
     """
     lineage, counter = lineage_of(session), session & ((1 << _COUNTER_BITS) - 1)
     if lineage != registers.lineage:
@@ -101,7 +101,7 @@ def was_opened(registers: Registers, session: SessionId) -> bool:
 
 
 def lineage_of(session: SessionId) -> int:
-    """Return the lineage in which a session was opened (R12)."""
+    """Return the lineage, or restore generation of the grid, that opened a session (R12)."""
     return session >> _COUNTER_BITS
 
 
@@ -154,7 +154,7 @@ class Sessions:
         return self._database.execute(_RENEW, values).rowcount
 
     def first_open(self, session: SessionId) -> bytes:
-        """Return the lowest id that an admitted session can still publish (R14)."""
+        """Return the lowest chunk or content id that a live session can still publish (R14)."""
         return unique_id(session, self._known[session].ended_below)
 
     def is_due(self, session: int) -> bool:
@@ -213,7 +213,7 @@ class Sessions:
             self._results[session, sequence] = outcome
 
     def write(self) -> None:
-        """Write the buffered results and delete the acknowledged ones."""
+        """Write the buffered request results, and delete those that clients have acknowledged."""
         results: list[Row] = [
             (session, sequence, _serialize(outcome))
             for (session, sequence), outcome in self._results.items()
@@ -228,13 +228,15 @@ class Sessions:
         self._answered.clear()
 
     def finish(self) -> None:
-        """Write the buffers at the end of a transaction, and bound the cache."""
+        """Flush the buffered session changes at the end of a transaction, and trim the session
+        cache.
+        """
         self.write()
         if len(self._known) > MAX_KNOWN:
             self._known.clear()
 
     def forget(self) -> None:
-        """Discard the buffers and the cache after a rollback."""
+        """Discard the buffered results and the session cache after a transaction rollback."""
         self._known.clear()
         self._answered.clear()
         self._results.clear()

@@ -78,7 +78,7 @@ class Share(NamedTuple):
 
     @property
     def holder(self) -> str:
-        """The name that identifies holders of this link."""
+        """The client name under which the users of this share link are authorized and audited."""
         return HOLDER + self.id
 
 
@@ -142,7 +142,7 @@ def path_of(database: sqlite3.Connection, share: Share) -> str:
 
 
 def listing(database: sqlite3.Connection, after: str, limit: int, log_time_ms: int) -> list[Share]:
-    """Return a page of unexpired links, sorted by id."""
+    """Return a page of unexpired share links, sorted by id."""
     return [Share(*row) for row in database.execute(_LIST, (after, log_time_ms, limit))]
 
 
@@ -154,7 +154,7 @@ def is_seen_by(database: sqlite3.Connection, share: Share, asker: journal.Asker)
 
 
 def revoke(database: sqlite3.Connection, name: str) -> None:
-    """Delete the links created by a name whose certificate or access key was revoked."""
+    """Delete the share links created by a client whose certificate or access key was revoked."""
     database.execute(_REVOKE, (name,))
 
 
@@ -219,5 +219,5 @@ class Shares:
         return journal.Outcome(count=1)
 
     def moved(self, file: NodeRow, parent: int, name: bytes) -> None:
-        """Update the links to a file that was renamed or moved."""
+        """Update the share links of a file that was renamed or moved."""
         self._database.execute(_MOVE, (parent, name, file.parent, file.name))

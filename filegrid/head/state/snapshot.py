@@ -1,8 +1,8 @@
-"""Serialize a head's state as a snapshot, for a head that is too far behind to use the log.
+"""Serialize the metadata database as a snapshot, for a head that is too far behind to use the log.
 
 The stream is a sequence of pages. Each is a four-byte big-endian length followed by a protobuf
 :class:`SnapshotPage` with rows of one table, so the format is independent of SQLite's. Above the
-log's first level, the first page states the level, and a release that does not support it rejects
+first feature level, the first page states the level, and a release that does not support it rejects
 the whole snapshot.
 """
 
@@ -77,13 +77,13 @@ def _page(page: SnapshotPage) -> bytes:
 
 
 def load(database: sqlite3.Connection, read: Callable[[int], bytes]) -> None:
-    """Replace the state with a snapshot in one transaction. This blocks.
+    """Replace the metadata database with a snapshot in one transaction. This blocks.
 
-    On any error the state is unchanged.
+    On any error the database is unchanged.
 
     :param read: returns the next n bytes of the stream, and fewer only at its end.
     :raises IntegrityError: if the stream is not a valid snapshot.
-    :raises UnsupportedVersion: if this release does not support the snapshot's level.
+    :raises UnsupportedVersion: if this release does not support the snapshot's feature level.
     """
     known, level = set(tables(database)), int(Level.FIRST)
     database.execute("BEGIN IMMEDIATE")

@@ -12,7 +12,9 @@ KEPT_SECRETS = 3
 """The number of ticket secrets kept: the previous, the current and the next."""
 
 TO_END = -1
-"""A marker in place of a period's start time: all tickets must expire with this period."""
+"""A value stored instead of a ticket period's start time. It means that access was revoked, so all
+chunk tickets must expire when the current period ends.
+"""
 
 _FIND = "SELECT keys, begun_ms FROM tickets WHERE id = 1"
 _END = f"UPDATE tickets SET begun_ms = {TO_END}"
@@ -20,13 +22,16 @@ _SET = "INSERT OR REPLACE INTO tickets VALUES (1, ?, ?)"
 
 
 def find(database: sqlite3.Connection) -> tuple[TicketKeys, int]:
-    """Return the ticket keys, initially empty, and their period's start in log time or `TO_END`."""
+    """Return the keys that sign chunk tickets, and the log time at which their period began.
+
+    The keys are initially empty. The time is `TO_END` if all tickets are to be invalidated.
+    """
     row = database.execute(_FIND).fetchone()
     return (TicketKeys.FromString(row[0]), row[1]) if row is not None else (TicketKeys(), 0)
 
 
 def invalidate_all(database: sqlite3.Connection) -> None:
-    """Invalidate all existing tickets from the next period on.
+    """Invalidate all existing chunk tickets when the ticket secret is next rotated.
 
     The leader starts that period soon, once for all permissions revoked at about the same time.
     Clients that still have access then request new tickets.
@@ -35,7 +40,9 @@ def invalidate_all(database: sqlite3.Connection) -> None:
 
 
 class TicketCommands:
-    """The handler of the log command that starts a new ticket period."""
+    """The handler of the log command that starts a new period by rotating the chunk ticket
+    secret.
+    """
 
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database

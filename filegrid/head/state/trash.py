@@ -148,7 +148,7 @@ class Trash:
         self._database.execute(_DROP_ORIGIN, (node.id,))
 
     def expire(self, nodes: Sequence[int]) -> int:
-        """Expire these entries now, or all if none is given; return the number newly expired."""
+        """Expire these trash entries now, or all if none is given; return how many were expired."""
         now_ms = self._registers.now.log_time_ms
         if not nodes:
             return self._database.execute(_EXPIRE_ALL, (now_ms,)).rowcount
@@ -156,7 +156,7 @@ class Trash:
         return sum(self._database.execute(_EXPIRE, (now_ms, node)).rowcount for node in known)
 
     def expire_oldest(self) -> str:
-        """Expire the entry due next, so that it cannot be restored after a partial purge.
+        """Expire the trash entry that is due next, so that it cannot be restored while half purged.
 
         Return its original path, or "" if the trash is empty or that entry has already expired.
         """
@@ -167,7 +167,7 @@ class Trash:
         return path
 
     def purge(self, limit: int) -> tuple[int, list[ChunkId], list[ChunkId]]:
-        """Purge up to `limit` nodes and chunks of expired entries, oldest first.
+        """Delete up to `limit` files, folders and chunks of expired trash entries, oldest first.
 
         :returns: the number purged, which is `limit` if more may remain; the chunks that became
             unreferenced; and the chunks whose remaining references need fewer replicas.
@@ -193,7 +193,10 @@ class Trash:
     def _purge_subtree(
         self, top: NodeRow, left: int, released: list[ChunkId], less_wanted: list[ChunkId]
     ) -> int:
-        """Purge a subtree depth first, so no node is orphaned, and return the unused budget."""
+        """Delete a trashed subtree depth first, and return how much of the work limit is left.
+
+        Deleting children first ensures that no node is orphaned if the limit is reached.
+        """
         stack = [top]
         while stack and left:
             node = stack[-1]

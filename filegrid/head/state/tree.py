@@ -204,7 +204,10 @@ class FolderTree:
             self._attributes[node] = attributes
 
     def move(self, node: NodeRow, parent: int, name: bytes) -> None:
-        """Move a subtree to an unused name. Trashed nodes count towards no folder's totals."""
+        """Move a subtree to an unused name, and update the file and byte totals of the folders.
+
+        Trashed nodes are not counted in any folder's totals.
+        """
         files, size = self.weight(node)  # for a folder, writes totals along the old path
         if node.parent != TRASH:
             self._add_delta(node.parent, -files, -size)
@@ -214,7 +217,9 @@ class FolderTree:
         self._put(node._replace(parent=parent, name=name))
 
     def drop(self, node: NodeRow) -> None:
-        """Delete a node that has no children and counts towards no totals."""
+        """Delete a file or empty folder that is not counted in any folder's file and byte
+        totals.
+        """
         if node.is_folder:
             self.write_totals()
             self._database.execute(_DROP_FOLDER, (node.id,))
@@ -256,7 +261,7 @@ class FolderTree:
         self._deltas[folder] = (before[0] + files, before[1] + size)
 
     def write_totals(self) -> None:
-        """Write the buffered nodes, and propagate changes in totals up to the root."""
+        """Write the buffered nodes, and update the file and byte totals of all their ancestors."""
         self.write()
         sums: dict[int, tuple[int, int]] = {}
         for start, (files, size) in self._deltas.items():

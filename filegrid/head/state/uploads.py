@@ -13,7 +13,7 @@ from filegrid.protocol.wire import values_pb2 as wire
 
 
 class UploadCommands:
-    """The handlers for sessions, staged chunks, extent merges, inline flushes and tombstones."""
+    """The handlers of the log commands for client sessions and for the life cycle of chunks."""
 
     def __init__(self, sessions: Sessions, contents: Contents) -> None:
         self._sessions = sessions

@@ -1,7 +1,7 @@
-"""Read-only queries on the namespace.
+"""Read-only queries on the metadata database.
 
-Each method reads the last committed state. A method that runs several statements uses one
-transaction, unless seeing two different states is harmless.
+Each method reads the last committed data. A method that runs several statements uses one
+transaction, unless a concurrent commit between them is harmless.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ Unique = TypeVar("Unique", bound=bytes)
 
 
 class Standing(Enum):
-    """The drain state of a chunk server, with the values of journal.Standing."""
+    """Whether a chunk server is serving, draining or drained. The values match journal.Standing."""
 
     SERVING = journal.STANDING_SERVING
     DRAINING = journal.STANDING_DRAINING
@@ -143,7 +143,7 @@ class NamespaceView(ChunkView):
         return found.to_wire(join_path(names))
 
     def stat_many(self, paths: Sequence[str]) -> list[wire.Node | GridError]:
-        """Return a node or an error for each path, all from one consistent state.
+        """Return a node or an error for each path, all from one snapshot of the database.
 
         Each folder is resolved once, and the nodes are read in batches.
         """
@@ -255,7 +255,7 @@ class NamespaceView(ChunkView):
         return get_session(self.reads, session)
 
     def is_answered(self, once: wire.Once) -> bool:
-        """Return whether a change has already been applied and its result is recorded."""
+        """Return whether a client request has already been applied and its result is recorded."""
         return is_answered(self.reads, once)
 
     def publishable(self, uniques: Iterable[Unique]) -> Iterator[Unique]:
@@ -270,7 +270,10 @@ class NamespaceView(ChunkView):
                 yield unique
 
     def session_was_opened(self, session: SessionId) -> bool:
-        """Return whether this lineage opened a session. Others' chunks are not collected (R14)."""
+        """Return whether a session was opened since the grid's last restore.
+
+        The chunks of other sessions are not garbage-collected without an operator's consent (R14).
+        """
         return was_opened(self.registers(), session)
 
     def sessions_due(self, log_time_ms: int, limit: int = 1000) -> list[SessionId]:
