@@ -390,6 +390,9 @@ _writers: WeakSet[GridWriter] = WeakSet()
 
 @atexit.register
 def _abandon_writers() -> None:
-    """Warn of files still open at exit, when finalizers may not run or their errors are hidden."""
+    """Discard the writers that are still open at exit, with a warning for each.
+
+    Finalizers cannot be relied on for this: at exit they may not run, or their errors are hidden.
+    """
     for writer in [*_writers]:
         writer._abandon()

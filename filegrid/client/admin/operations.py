@@ -37,7 +37,9 @@ class GridSettings(NamedTuple):
     chunk_bytes: int
     replication: int
     level: int
-    """The feature level that all heads were last known to support; see :mod:`filegrid.levels`."""
+    """The protocol feature level that all heads were last known to support; see
+    :mod:`filegrid.levels`.
+    """
 
 
 class AdminOperations:
@@ -152,7 +154,9 @@ class AdminOperations:
     # Status and maintenance
 
     async def settings(self) -> GridSettings:
-        """Return the grid-wide defaults. They come with the session, so this is usually free."""
+        """Return the grid-wide defaults. They are cached with the session, so this usually needs no
+        request.
+        """
         session = await self.context.session.opened()
         return GridSettings(session.chunk_bytes, session.replication, session.log_level)
 

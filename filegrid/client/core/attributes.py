@@ -15,7 +15,9 @@ PERMISSION_BITS = 0o777
 """The mode bits that are stored. Higher bits, such as setuid, are unsafe on downloaded files."""
 
 MAX_NS = 2**63
-"""The limit of timestamps on the wire, in the year 2262. File systems allow later ones."""
+"""The latest timestamp that the protocol can carry (the year 2262), in nanoseconds since 1970. File
+systems allow later ones.
+"""
 
 ATTRIBUTES_NOT_STORED = (
     "permissions and times were not stored because not all heads support them yet"

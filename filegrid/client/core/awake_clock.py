@@ -18,7 +18,9 @@ TICK_SECONDS = 1.0
 """The tick interval, which is also the most suspended time that can count as running time."""
 
 MAX_LATE_SECONDS = 1.0
-"""A tick that is later than this means that the process was suspended or the reactor blocked."""
+"""If the clock's periodic timer fires more than this many seconds late, the process is assumed to
+have been suspended or its reactor blocked.
+"""
 
 
 @implementer(IReactorTime)

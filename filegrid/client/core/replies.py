@@ -35,7 +35,9 @@ class ReplyCollector(Generic[Key, Answer, Decided]):
         answer.addBoth(self._on_reply, asked)
 
     def judge(self, asked: Key, outcome: Answer | Failure) -> None:
-        """Handle one reply, or a failure that holds a :class:`GridError`."""
+        """Handle one server's reply or :class:`GridError`, and end the wait if the outcome is now
+        decided.
+        """
         raise NotImplementedError
 
     def end(self, decided: Decided) -> None:

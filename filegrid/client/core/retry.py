@@ -22,7 +22,7 @@ class RetryBudget:
         self.renew()
 
     def renew(self) -> None:
-        """Restore the full budget after progress."""
+        """Restart the retry timeout and the backoff, because the operation has made progress."""
         self._deadline_at = self._runtime.clock.seconds() + self.timeout_seconds
         self._pause_seconds = MIN_PAUSE_SECONDS
 

@@ -27,20 +27,28 @@ MAX_SMALL_FILE_BYTES = 256 * 1024
 
 MAX_READ_GROUP_FILES = 64
 MAX_READ_GROUP_BYTES = 1024 * 1024
-"""The most small files that one call to a worker thread reads. The call costs as much as a file."""
+"""The most files, and the most bytes, that one call to a worker thread reads. Files are grouped
+because the call costs as much as reading one small file.
+"""
 
 MAX_BUFFERED_BYTES = 1024 * 1024
 """The largest stream of known length that a caller should collect in memory and write in one step.
 That saves the lookup with which a streamed upload begins."""
 
 MAX_UNCHECKED_BYTES = 8 * 1024 * 1024
-"""The largest file that is sent without first checking that its path can be published."""
+"""The largest file that is uploaded without first checking that its destination can be written, for
+example that the parent folder exists.
+"""
 
 
 def is_inline(
     session: OpenedSession, now: float, path: str, length: int, replication: int | None
 ) -> bool:
-    """Return whether to send a file inline. It must be in memory and no longer than one chunk."""
+    """Return whether to send a file's data to the heads as inline data, instead of to chunk
+    servers.
+
+    The caller must ensure that the data is in memory and no longer than one chunk.
+    """
     return session.takes_inline(length, now, path, replication)
 
 

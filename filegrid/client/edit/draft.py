@@ -77,7 +77,11 @@ class Draft:
         self.size = size
 
     def follow(self, size: int) -> None:
-        """Rebase the draft on an earlier state of itself that was published with `size` bytes."""
+        """Rebase the draft after finding that an earlier, unacknowledged publication of it
+        succeeded.
+
+        :param size: the length of the version that was published.
+        """
         self._first_size = size
         self.discards_base = False
         if self.gone:  # the published range cannot have changed since

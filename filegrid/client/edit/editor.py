@@ -170,12 +170,16 @@ class FileEditor:
             return True
 
     def update_stat(self, stat: Stat) -> None:
-        """Take over new attributes of the same content."""
+        """Adopt the attributes in `stat`, if it describes the same content as the version being
+        edited.
+        """
         if self._content is not None and stat.content_id == self._content.stat.content_id:
             self._content.stat = stat
 
     def follow_append(self, content: Content) -> None:
-        """Switch to a version that another client appended to, unless there are changes here."""
+        """Switch to the longer version that another client's append created, unless this editor has
+        unpublished changes.
+        """
         if self._draft is None and self._content is not None:
             self._release_version(self._content)
             self._content = content
@@ -203,7 +207,11 @@ class FileEditor:
         """Called when no change is left to publish."""
 
     def _on_version(self, stat: Stat, *, is_foreign: bool) -> None:
-        """Called with each version that a publication leads to, and whether it is another's."""
+        """Called after publishing, with the file's resulting version.
+
+        :param is_foreign: whether another client created that version first, and the editor adopted
+            it.
+        """
 
     # Internals, which require the lock
 
@@ -364,7 +372,9 @@ class FileEditor:
         raise VersionConflict("the file's attributes keep being changed concurrently", self.path)
 
     async def _current_stat(self) -> Stat | None:
-        """Return the current state of the path in the grid, or None."""
+        """Return the file's current :class:`Stat` from the grid, or None if the path does not
+        exist.
+        """
         try:
             return await look_up(self._context, self.path)
         except NoSuchPath:

@@ -19,13 +19,13 @@ An upload holds a few chunks at a time, so about 8 MiB.
 """
 
 PART_BYTES = 16 * 1024 * 1024
-"""The same limit when uploads share a memory budget. S3 clients usually send parts of 8 or 16 MiB.
-A larger chunk always spills to a file.
+"""The most bytes of a streamed chunk that are kept in memory when uploads share a memory budget. S3
+clients usually send parts of 8 or 16 MiB. A larger chunk always spills to a temporary file.
 """
 
 MEMORY_FALLBACK_BYTES = 1024 * 1024 * 1024
-"""The memory limit for a bounded spool that has no temporary folder. An upload holds up to four
-chunks, usually of 64 MiB.
+"""The memory that uploads with a bounded buffer may use in place of temporary files, if no
+temporary folder is writable. An upload holds up to four chunks, usually of 64 MiB.
 """
 
 PIECE_BYTES = 256 * 1024
@@ -124,7 +124,8 @@ class Spool:
         self._is_bounded = False
 
     def bound(self, memory_bytes: int) -> None:
-        """Limit the spool, for a server that uploads on behalf of untrusted clients.
+        """Limit the buffer space of uploads, for a server that uploads on behalf of untrusted
+        clients.
 
         All uploads share `memory_bytes`, half of which is reserved for chunks that are small or
         have just started. Their files may use half of the free temporary space.
@@ -188,7 +189,10 @@ class SpooledPayload:
         self.length = 0
 
     def fits(self, count: int) -> bool:
-        """Try to reserve memory for `count` more bytes. If that fails, :meth:`append` blocks."""
+        """Try to reserve memory for `count` more bytes, and return whether that succeeded.
+
+        If it did not, :meth:`append` writes to a temporary file and therefore blocks.
+        """
         missing = self.length + count - self._memory_bytes
         if missing > 0 and self.in_memory:
             self.in_memory = self._shared.lend(self._memory_bytes, missing)

@@ -11,7 +11,9 @@ from filegrid.net.tasks import Tasks
 from filegrid.runtime import Runtime
 
 BATCH_SIZE = 64
-"""The batch size. Files that arrive while the disk is syncing wait for the next batch."""
+"""The most downloaded files that are written to disk in one batch. Files that arrive while the disk
+is syncing wait for the next batch.
+"""
 
 
 class _Save(PendingRequest[bool]):

@@ -98,7 +98,11 @@ def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[lis
 
 
 def read_small(paths: Sequence[Path]) -> list[LoadedFile | GridError | None]:
-    """Return the content or error of each file, or None if it is not a small file."""
+    """Read several local files, and return the content or error of each.
+
+    The result is None for a file that is larger than `MAX_SMALL_FILE_BYTES` or must be read as a
+    stream.
+    """
     found: list[LoadedFile | GridError | None] = []
     for path in paths:
         if (whole := _read_unchanged(path)) is not None:
@@ -179,7 +183,7 @@ class LocalSource:
             raise self.changed("the path is no longer a regular file")
 
     def read(self, offset: int, length: int) -> bytes:
-        """Return exactly this range.
+        """Read exactly `length` bytes of the file at `offset`.
 
         :raises SourceChanged: if the file has changed other than by growing.
         """

@@ -71,7 +71,9 @@ class Content:
         return pieces
 
     def _short_reader(self, offset: int, length: int) -> SpanReader | None:
-        """Return a reader without read-ahead if the range is short and within one chunk."""
+        """Return a reader without read-ahead if the range is within one chunk and at most
+        `SEGMENT_BYTES` long; otherwise return None.
+        """
         end = min(self.stat.size, offset + length)
         if not 0 <= offset < end <= offset + SEGMENT_BYTES:
             return None

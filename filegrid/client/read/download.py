@@ -33,8 +33,9 @@ SMALL_BYTES = BLOCK_BYTES
 """The largest file that is read in one call and written in a batch with others."""
 
 CLEAN_UP_BYTES = 4 * 1024 * 1024
-"""A download of this size or more looks for part files of earlier attempts. That lists the folder,
-which would cost too much for each of many small files."""
+"""The file size from which a download first removes the temporary files of earlier attempts. That
+requires listing the folder, which would cost too much for each of many small files.
+"""
 
 Moved = Callable[[int], None]
 

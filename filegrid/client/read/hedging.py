@@ -27,13 +27,19 @@ from filegrid.trace import Trace, current, enter, leave
 _Blocks = list[memoryview]
 
 MIN_LATE_SECONDS = 0.25
-"""The minimum delay before a hedge, well above that of a disk seek or a busy server."""
+"""The minimum wait for a replica before the same read is sent to a second one. It is well above the
+delay of a disk seek or a busy server.
+"""
 
 LATE_FACTOR = 4.0
-"""A read is late after this multiple of the other servers' latency."""
+"""A read is also sent to a second replica after this multiple of the other servers' median
+latency.
+"""
 
 UNKNOWN_LATE_SECONDS = 1.0
-"""The delay before a hedge if too few other servers have been measured."""
+"""The wait before a read is also sent to a second replica, if too few other servers have been
+measured.
+"""
 
 HEDGE_FRACTION = 0.1
 """The fraction of requests that may be hedged."""
@@ -105,7 +111,8 @@ class Hedges:
         retry_budget: RetryBudget,
         trace: Trace | None,
     ) -> None:
-        """Check a race that has no winner yet, and start a hedged read if one is due.
+        """Check a read that no replica has answered yet, and send it to another replica if it is
+        overdue.
 
         A source that is still receiving data is not late, because on a slow link another would be
         no faster.

@@ -136,7 +136,9 @@ class Manifest:
         self._pages.pop(index // PAGE_CHUNKS)
 
     def renew(self, placed: LocatedChunk) -> None:
-        """Drop the page that holds an expired ticket, unless it has already been refreshed."""
+        """Drop the cached manifest page that holds this chunk's expired access ticket, unless the
+        page has already been fetched again.
+        """
         page = self._pages.peek(placed.index // PAGE_CHUNKS)
         if page is None:
             return

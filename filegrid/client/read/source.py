@@ -47,7 +47,9 @@ class ReplicaSource:
 
     @property
     def asked(self) -> str:
-        """The server actually read from. It differs if another replica's file was already open."""
+        """The name of the server whose replica is actually read. It differs from `server` if a
+        short-circuit read reuses the open file of another replica.
+        """
         return self._replica.server
 
     @property

@@ -26,8 +26,9 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
 BATCH_SIZE = 32
-"""The batch size. Larger batches save little, and because all changes wait for the last one, the
-head and the client would alternate instead of working in parallel.
+"""The most metadata changes that the client sends in one call. Larger batches save little, and
+because all changes wait for the last one, the head and the client would alternate instead of
+working in parallel.
 """
 
 MAX_CHANGES = 64

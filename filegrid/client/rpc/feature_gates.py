@@ -34,7 +34,9 @@ def version_conflict(path: str) -> VersionConflict:
 
 
 async def heads_support(session: Session, level: Level) -> bool:
-    """Return whether all heads support a feature level, refreshing the cached level if not."""
+    """Return whether all heads support a protocol feature level. If the level cached in the session
+    is too low, ask the leader again.
+    """
     opened = await session.opened()
     return opened.log_level >= level or await session.renewed_level() >= level
 

@@ -102,7 +102,7 @@ class HeadLinks(NoService):
                 await self._any_up(min(POLL_SECONDS, retry_budget.left_seconds))
 
     def learn(self, address: Address, error: GridError) -> None:
-        """Record that a call to the head at `address` failed, so that another head is tried
+        """Reorder the heads after a failed call to `address`, so that another head is tried
         next.
         """
         best = self.best()  # heads ahead of it are down and reconnect on their own

@@ -16,7 +16,7 @@ from filegrid.protocol.wire import head_pb2 as wire
 from filegrid.protocol.wire.values_pb2 import ERROR_CODE_BUSY, Node
 
 BATCH_SIZE = 64
-"""The batch size. The head does no other work while it handles a batch."""
+"""The most paths looked up in one call. The head does no other work while it handles the call."""
 
 
 OPEN_CHUNKS = 16

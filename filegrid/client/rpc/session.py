@@ -55,8 +55,9 @@ and block drains.
 """
 
 WORK_BYTES = 16 * 1024
-"""A large change, such as joining thousands of files, gets one more second for each this many
-bytes. A retry would only add to the head's work, and the connection closes if the head fails.
+"""The request size that adds one second to the timeout of a large change, such as joining thousands
+of files. An early retry would only add to the head's work, and the connection closes anyway if the
+head fails.
 """
 
 MAX_LONG_POLLS = 256
@@ -285,7 +286,9 @@ class Session:
         return self._elapsed_seconds() - session.kept_at > session.lease_seconds
 
     async def _open_for_all(self) -> None:
-        """Open or renew the session once for all waiters, which succeed or fail together."""
+        """Open or renew the session with one request, and give its outcome to all waiting
+        callers.
+        """
         while self._waiting:
             outcome: Failure | None = None
             try:

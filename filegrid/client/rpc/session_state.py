@@ -16,7 +16,9 @@ much as accepting it.
 """
 
 REFUSED_SECONDS = 60.0
-"""How long to remember that a folder needs more replicas than there are heads. Both may change."""
+"""How long to send no inline data for a folder that needs more replicas than there are heads. The
+refusal expires because the folder's policy or the number of heads may change.
+"""
 
 MAX_FOLDERS = 1000
 
@@ -57,7 +59,10 @@ class OpenedSession:
         return unique_id(self.id, self._numbers)
 
     def begin_upload(self) -> bytes:
-        """Start an upload and return its content id. It is open until ended or the session is."""
+        """Start an upload and return its content id.
+
+        The upload stays open until :meth:`end_upload` is called or the session ends.
+        """
         content_id = self.unique_id()
         self._uploads[self._numbers] = None
         return content_id
@@ -89,7 +94,8 @@ class OpenedSession:
         )
 
     def refused_inline(self, path: str, replication: int | None, now: float) -> None:
-        """Remember that a file needs more replicas than there are heads.
+        """Remember that the heads refused a file as inline data because it needs more replicas than
+        there are heads.
 
         The same is assumed for other files in and below its folder.
         """
@@ -117,7 +123,7 @@ class OpenedSession:
         )
 
     def answered(self, once: wire.Once) -> None:
-        """Release the key of a change that was answered or abandoned."""
+        """Release the idempotency key of a change that was answered or abandoned."""
         self._unanswered.pop(once.sequence, None)
 
 

@@ -8,7 +8,9 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 AVOID_SECONDS = 10.0
-"""The initial backoff. After this time the leader knows a server's state better than we do."""
+"""How long the client avoids a chunk server after its first failure. After this time, the leader's
+view of the server is more reliable than the client's.
+"""
 
 MAX_AVOID_SECONDS = 320.0
 """The longest backoff. It doubles each time a server fails this client again soon afterwards."""

@@ -30,11 +30,13 @@ from filegrid.protocol.wire.frame_pb2 import Done
 from filegrid.runtime import Runtime
 
 MAX_COMPLAINTS = 64
-"""The limit on reports in flight to the leader. Scrubbing finds damage that goes unreported."""
+"""The most reports of bad replicas or failed servers that may be in flight to the leader. Further
+ones are dropped, and scrubbing finds the damage later.
+"""
 
 MAX_TICKETS = 3
-"""The number of consecutive ticket refusals that counts as an error. When a permission is revoked,
-all clients need new tickets, and that can happen twice in quick succession.
+"""How many consecutive refusals of an access ticket by chunk servers make an operation fail. When a
+permission is revoked, all clients need new tickets, and that can happen twice in quick succession.
 """
 
 REPORT_SECONDS = 2.0
@@ -51,7 +53,9 @@ class ClientContext:
     unreadable: ServerBackoff
     """Servers that recently failed a read."""
     unwritable: ServerBackoff
-    """Servers that recently failed a write. Only these may cost a new chunk a replica (R16)."""
+    """Servers that recently failed a write. A new chunk may be stored with fewer replicas only
+    because of these servers (R16).
+    """
     short_circuit: ShortCircuit
     digests: DigestCache
     proximity: Proximity
@@ -96,7 +100,9 @@ class ClientContext:
         await self.lookups.close()
 
     async def close(self) -> None:
-        """Wait a bounded time for pending complaints, then close the connections and session."""
+        """Wait briefly for failure reports to reach the leader, then close the connections and the
+        session.
+        """
         pending = DeferredList(list(self.complaints), consumeErrors=True)
         await pending.addTimeout(CLOSE_SECONDS, self.runtime.clock)
         await self.end_own()

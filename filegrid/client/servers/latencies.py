@@ -8,12 +8,14 @@ MIN_SLOW_SECONDS = 1.0
 """A server that responds within this time is never considered slow."""
 
 SLOW_FACTOR = 8.0
-"""A slow server takes this many times as long as the others. The test is relative because a slow
-network or client affects all servers.
+"""A chunk server is slow if its latency is this many times the median of the other servers. The
+test is relative because a slow network or client affects all servers.
 """
 
 MIN_OTHERS = 2
-"""The number of other servers needed for a comparison."""
+"""How many other servers must have been measured before a server's latency is compared with
+theirs.
+"""
 
 WEIGHT = 0.3
 """The weight of the newest sample in the moving average, so that no single read decides."""

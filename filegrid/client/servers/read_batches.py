@@ -108,7 +108,9 @@ class SmallRead:
 
     @property
     def moved_bytes(self) -> int:
-        """The bytes received from the server for all reads, since this one may still be queued."""
+        """The bytes that this client has received from the server for all batched reads. It shows
+        progress even while this read is still queued.
+        """
         return self._fetches.received_bytes[self.replica.address]
 
     def drop(self) -> None:

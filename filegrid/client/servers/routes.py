@@ -14,7 +14,9 @@ from twisted.internet.interfaces import IReactorTime
 from filegrid.protocol.wire.head_pb2 import Target
 
 REMEMBERED_SECONDS = 60.0
-"""How long a broken route is remembered. By then it is fixed, or the leader reports it."""
+"""How long the client remembers that one chunk server cannot reach another. By then the fault is
+fixed, or the leader reports it with each placement.
+"""
 
 
 class Routes:

@@ -148,7 +148,9 @@ class FileTree(ABC, Generic[T, S]):
         """List `folder.source`, in one page or more."""
 
     async def prefetch(self, folder: FolderPair, entries: Sequence[T]) -> Sequence[T]:
-        """Return the same entries, with anything that is cheaper to fetch for all at once."""
+        """Return the same entries with data preloaded, such as manifests, that is cheaper to fetch
+        in bulk.
+        """
         return entries
 
     @abstractmethod
@@ -193,7 +195,9 @@ class FileTree(ABC, Generic[T, S]):
     async def write(
         self, pairs: Sequence[Pair[S, T]], window: Window, sent: Callable[[Pair[S, T]], None]
     ) -> None:
-        """Store files and links, or start to in `window`. Report each one as ended.
+        """Write the source's files and links to this tree, directly or as tasks in `window`.
+
+        Each one is counted as ended in the transfer's report, whether it succeeds or fails.
 
         :param sent: called for each pair that was stored.
         """

@@ -39,7 +39,9 @@ more can keep a head on a busy machine occupied until it loses its leadership.
 """
 
 MIN_PREFETCHED_FILES = 8
-"""The number of files in one folder from which their manifests are prefetched with a listing."""
+"""The minimum number of files to download from one folder for which their manifests are prefetched
+with a listing.
+"""
 
 _Pair: TypeAlias = Pair[LocalEntry, GridEntry]
 

@@ -14,7 +14,9 @@ async def paired(
     sources: AsyncIterator[ListingPage[S]],
     list_targets: Callable[[Sequence[S] | None], AsyncIterator[ListingPage[T]]],
 ) -> AsyncIterator[list[Pair[S, T]]]:
-    """Yield each name once, while holding at most one page of each listing.
+    """Merge a source and a target listing by name, and yield lists of paired entries.
+
+    At most one page of each listing is held in memory.
 
     :param list_targets: called with all of the source's entries if they fit into one page.
     """

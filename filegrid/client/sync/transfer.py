@@ -77,7 +77,8 @@ class Synced:
 
 
 class Tally:
-    """A counter of a transfer's bytes, failures and omissions, which passes them on to `report`.
+    """A counter of the bytes, failures and skipped entries of a transfer. It forwards each event to
+    the caller's report.
 
     :ivar report: the report that the transfer and both of its trees write to.
     """
@@ -333,7 +334,9 @@ class Transfer(Generic[S, T]):
             self._report.ended()
 
     async def _prefetched(self, pairs: Sequence[Pair[S, T]]) -> Sequence[Pair[S, T]]:
-        """Let the source prepare to be read, if all pairs are in one folder."""
+        """Return the pairs with their source entries prefetched in bulk, if all are in one
+        folder.
+        """
         if not pairs or any(pair.folder is not pairs[0].folder for pair in pairs):
             return pairs
         entries = [pair.source for pair in pairs if pair.source is not None]
@@ -476,6 +479,8 @@ class Transfer(Generic[S, T]):
             self._report.failed(error)
 
     def _refuse(self, error: GridError) -> None:
-        """Report that a file that was already counted as expected has failed."""
+        """Report the failure of a file that is already included in the progress total, and count it
+        as ended.
+        """
         self._report.failed(error)
         self._report.ended()

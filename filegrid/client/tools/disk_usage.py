@@ -26,7 +26,7 @@ class EntryUsage:
 async def walk_usage(client: GridClient, path: str, depth: int) -> AsyncIterator[EntryUsage]:
     """Yield the entries below a folder with their totals, down to `depth` levels.
 
-    A folder follows its contents.
+    Each folder is yielded after its contents, as in `du`.
     """
     listings = [_listing(client, path)]  # not recursion: trees can be thousands of folders deep
     folders: list[EntryUsage] = []

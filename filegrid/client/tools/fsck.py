@@ -35,13 +35,13 @@ read.
 """
 
 INSPECT_BATCH_BYTES = 64 * 1024 * 1024
-"""The most bytes verified in one request, unless one chunk is larger. It fits
-``INSPECT_SECONDS``.
+"""The most bytes that a chunk server verifies in one request, unless a single chunk is larger. A
+busy disk can read this much within ``INSPECT_SECONDS``.
 """
 
 GROUPS_IN_FLIGHT = 8
-"""The number of groups verified at once, each on one server at a time. More would slow other
-users.
+"""The number of groups of chunks verified at once, each on one server at a time. More would slow
+the grid for other users.
 """
 
 MANIFESTS_IN_FLIGHT = 16
@@ -144,7 +144,9 @@ class Summary:
     replicas: int = 0
     troubles: dict[ChunkProblem, int] = field(default_factory=dict)
     incomplete: bool = False
-    """Whether a server has not yet reported its chunks to the leader."""
+    """Whether the result may be incomplete because a server has not yet reported its chunks to the
+    leader.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,7 +202,10 @@ class Fsck:
             self._judge_deficit(deficit, incomplete=incomplete)
 
     async def _known(self, path: str) -> AsyncIterator[tuple[head_pb2.Deficit, bool]]:
-        """Yield each known deficit under `path`, and whether a server has yet to report."""
+        """Yield the leader's record of each chunk under `path` that lacks replicas or rack spread.
+
+        Each comes with a flag that is true if some server has not reported its chunks yet.
+        """
         after, more = b"", True
         while more:
             page = await self._deficits(after, DEFICITS_PAGE)
@@ -238,7 +243,9 @@ class Fsck:
             self.summary.chunks += entry.chunk_count
 
     async def _wait_for_reports(self) -> None:
-        """Wait until all servers have reported to a new leader: unknown is not missing (R18)."""
+        """Wait until all chunk servers have reported their chunks to a new leader, so that
+        unreported replicas are not counted as missing (R18).
+        """
         retry_budget = self._context.session.retry_budget()
         while (await self._deficits(b"", 1)).locations_incomplete:
             if not await retry_budget.pause():
@@ -306,7 +313,7 @@ class Fsck:
             self._judge(member, checked)
 
     async def _renewed(self, member: _Member) -> _Member | None:
-        """Return the member with a new ticket, or None if the file no longer has the chunk."""
+        """Return the chunk with a new access ticket, or None if its file no longer contains it."""
         with suppress(ContentCollected):
             manifest = Manifest(self._context.session, member.stat, takes_data=True)
             placed = await manifest.placed(member.placed.index)

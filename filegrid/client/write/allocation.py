@@ -26,7 +26,7 @@ EXCLUDE_SECONDS = 2.0
 
 @dataclass(frozen=True, slots=True)
 class PlacementRule:
-    """The constraints that a placement satisfies.
+    """The replication and failure-domain spread that apply to the placement of a chunk.
 
     :ivar replication: the number of replicas of each chunk.
     """
@@ -78,7 +78,9 @@ class Allocator:
         self._expected = 1
 
     def expect(self, chunks: int) -> None:
-        """Announce how many chunks of equal length follow."""
+        """Set how many chunks of equal length will follow, so that their placements can be
+        prefetched.
+        """
         self._expected = chunks
 
     def avoid(self, servers: Collection[str]) -> None:

@@ -22,8 +22,8 @@ from filegrid.protocol.wire.chunk_pb2 import ChunkOrigin, OriginPart
 from filegrid.protocol.wire.values_pb2 import ChunkRef, Publish
 
 MIN_KEPT_BYTES = 4 * BLOCK_BYTES
-"""Below this size, or a quarter of a chunk, rewriting the last chunk is cheaper than making every
-reader locate its extents.
+"""The shortest last chunk that an append reuses, or a quarter of the chunk size if that is less.
+Rewriting a shorter one is cheaper than making every reader locate its extents.
 """
 
 MAX_REWRITTEN_BYTES = 8 * 1024 * 1024
@@ -82,7 +82,7 @@ class AppendBase:
         origin.kept.extend(self.kept_ids)
 
     def describe(self, added: ChunkHasher) -> ChunkOrigin:
-        """Return the header fields of the new extent."""
+        """Return the chunk header fields for the extent that holds the appended data."""
         digest = digest_over([self.blocks, added.digests])
         whole = ChunkRef(length=self.kept_bytes + added.length, digest=digest)
         return ChunkOrigin(start=self.kept_bytes, whole=whole, before=self.before)

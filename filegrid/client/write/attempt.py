@@ -20,7 +20,9 @@ class Attempt(NamedTuple):
     failures: Mapping[str, GridError]
     """The error of each server that failed."""
     error: GridError | None = None
-    """The reason to report for a failed attempt, if there is a better one than the count."""
+    """The error to raise if the attempt failed; None to report only that too few replicas were
+    stored.
+    """
     avoid: Collection[str] = ()
     """Servers to leave out of the next placement if this attempt failed."""
     retry_after_seconds: float = 0.0

@@ -14,11 +14,13 @@ from filegrid.errors import GridError, Unavailable
 from filegrid.model import ChunkId
 
 MIN_LATE_SECONDS = 1.0
-"""The minimum wait for a late server. It is longer than the delay of a typical busy disk."""
+"""The minimum time to wait for the remaining chunk servers once enough others have stored a batch.
+It is longer than the delay of a typical busy disk.
+"""
 
 LATE_FACTOR = 4.0
-"""A late server takes this many times as long as the others. The test is relative because a slow
-network or uniformly slow disks affect all servers.
+"""A chunk server is late once it has taken this many times as long as those that stored the batch.
+The test is relative because a slow network or uniformly slow disks affect all servers.
 """
 
 Outcome: TypeAlias = Mapping[ChunkId, GridError] | GridError

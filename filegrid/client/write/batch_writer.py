@@ -27,8 +27,9 @@ from filegrid.levels import Level
 from filegrid.protocol.wire.values_pb2 import Attributes, Publish
 
 REQUESTS_IN_FLIGHT = 2
-"""Batches of inline files in flight. While the heads handle one, the next is read and packed. With
-more, a slow head would take too long to answer the last."""
+"""The most batches of inline files in flight. While the heads handle one, the next is read and
+packed. With more, a slow head would take too long to answer the last.
+"""
 
 
 class NewFile(NamedTuple):
@@ -154,7 +155,10 @@ class BatchWriter:
             raise unavailable
 
     async def _publish(self, files: Sequence[NewFile]) -> list[Stat | GridError | None]:
-        """Publish a batch in one request; None stands for a file that cannot be inline now."""
+        """Publish a batch of inline files in one request, and return the Stat or error of each.
+
+        The result is None for a file whose data the heads do not accept inline at present.
+        """
         session, now = await self._context.session.opened(), self._context.runtime.clock.seconds()
         if not all(is_inline(session, now, one.path, one.size, self._replication) for one in files):
             return [None] * len(files)  # the heads declined an earlier batch while this one waited

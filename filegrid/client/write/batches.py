@@ -101,7 +101,7 @@ class WriteBatcher:
     ) -> PlacementRule:
         """Return the placement rule of a file's folder, asking the leader if it is not cached.
 
-        The placements that come with the reply are passed to the rule's lane.
+        The placements in the leader's reply are given to the write queue for that rule.
         """
         key = (session.id, replication, path.rpartition("/")[0])
         folder = self._folders.get(key)

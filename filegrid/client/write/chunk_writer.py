@@ -68,7 +68,9 @@ class ChunkWriter:
 
 
 class _Retries:
-    """The retry budget of one chunk, renewed whenever an attempt gets further than the others."""
+    """The retry budget of one chunk, renewed whenever an attempt sends more of it than any earlier
+    one.
+    """
 
     def __init__(self, retry_budget: RetryBudget, moved: Callable[[int], None]) -> None:
         self._retry_budget = retry_budget

@@ -34,7 +34,9 @@ MAX_SHARED_CHUNKS = 100_000
 """The most sources and shared chunks that a head accepts in one change."""
 
 MAX_ADDED_CHUNKS = 20_000
-"""The most new chunks after the shared ones. The change lists them and must fit in a frame."""
+"""The most newly uploaded chunks that a concatenation may add after the chunks that it shares with
+its sources. The request lists them and must fit in one frame.
+"""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,7 +32,9 @@ CHUNKS_IN_FLIGHT = 3
 """The number of concurrent chunks, which keeps the network busy while one chunk is synced."""
 
 MANIFEST_PAGE = 4096
-"""The most chunks in one change. That is about 250 KiB, which limits the delay of other changes."""
+"""The most chunks listed in one metadata change. That is about 250 KiB, which limits the delay of
+other changes.
+"""
 
 
 class Upload:
