@@ -245,11 +245,11 @@ f"connection ({self._state.value})")  # fmt: skip
         self._send_enveloped(_CALL_TAG, call, _REQUEST_TAG, request)
         return call_id
 
-    def tell(self, request: Message) -> None:
+    def send_one_way(self, request: Message) -> None:
         """Queue a one-way request (see :data:`ONE_WAY`), which has no call id and gets no reply."""
         self._send_enveloped(_CALL_TAG, wire.Call(), _REQUEST_TAG, request)
 
-    def ask(self) -> None:
+    def ping(self) -> None:
         """Queue a keepalive ping, which is a call without a request."""
         self._send(wire.Frame(call=wire.Call(id=self._next_call_id)))
         self._next_call_id += 1

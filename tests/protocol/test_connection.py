@@ -214,7 +214,7 @@ class Calls(SynchronousTestCase):
 
     def test_one_way_message(self) -> None:
         client, head = opened()
-        client.tell(Probe(coordinates=True))
+        client.send_one_way(Probe(coordinates=True))
         (event,) = flow(client, head)
         assert isinstance(event, CallReceived)
         self.assertEqual((event.call.id, event.request), (0, Probe(coordinates=True)))
@@ -224,7 +224,7 @@ class Calls(SynchronousTestCase):
     def test_ordinary_request_needs_call_id(self) -> None:
         """Ordinary requests cannot be one-way, which would bypass the in-flight limit."""
         client, head = opened()
-        client.tell(Stat(path="/a"))
+        client.send_one_way(Stat(path="/a"))
         with self.assertRaisesRegex(MalformedFrame, "stat request must have a call id"):
             flow(client, head)
 

@@ -237,7 +237,7 @@ class Link(TwistedProtocol):
     def tell(self, request: Message) -> None:
         """Send a one-way message. It is dropped if the link is down."""
         if self._closing is None:
-            self._protocol.tell(request)
+            self._protocol.send_one_way(request)
             self._outbox.flush_soon()
 
     def send_data(
@@ -427,7 +427,7 @@ class Link(TwistedProtocol):
 
     def _ping(self) -> None:
         if not self.gate.closed:  # otherwise enough data is already queued
-            self._protocol.ask()
+            self._protocol.ping()
             self._outbox.flush_soon()
 
     def _is_held(self) -> bool:
