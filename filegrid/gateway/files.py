@@ -235,14 +235,14 @@ async def _put_file(client: GridClient, request: Request, path: str) -> Answer:
     existing = await _checked_stat(client, request, path)
     if existing is not None and existing.is_folder:
         raise IsAFolder("this is a folder", path)
-    if_version = _known_version(request, existing)
+    if_version = _expected_version(request, existing)
     choices: dict[str, Any] = {
         "overwrite": existing is not None or not _has_condition(request),
         "if_version": if_version,
         "content_type": from_header(request.headers.get("content-type") or ""),
     }
     try:
-        stat = await _store(client, path, body, choices)
+        stat = await _write_file(client, path, body, choices)
     except (AlreadyExists, VersionConflict):
         if _has_condition(request):
             raise _precondition_failed(path) from None
@@ -250,7 +250,7 @@ async def _put_file(client: GridClient, request: Request, path: str) -> Answer:
     return Answer(status=201 if existing is None else 200, headers=[("ETag", tag_of(stat))])
 
 
-async def _store(client: GridClient, path: str, body: Body, choices: dict[str, Any]) -> Stat:
+async def _write_file(client: GridClient, path: str, body: Body, choices: dict[str, Any]) -> Stat:
     """Stream a request body into a file. If the body is cut short, nothing is published."""
     if body.length is not None and body.length <= WHOLE_BYTES:
         data = await read_whole(body, WHOLE_BYTES)
@@ -281,7 +281,7 @@ async def _remove(client: GridClient, request: Request, path: str) -> Answer:
     recursive = options.boolean("recursive", asked.get("recursive", "no"))
     options.check_write(request.headers)
     existing = await _checked_stat(client, request, path)
-    if_version = _known_version(request, existing)
+    if_version = _expected_version(request, existing)
     await client.remove(path, recursive=recursive, if_version=if_version)
     return Answer(status=204)
 
@@ -318,7 +318,7 @@ def _has_condition(request: Request) -> bool:
     return any(name in request.headers for name in options.CONDITIONS)
 
 
-def _known_version(request: Request, existing: Stat | None) -> int | None:
+def _expected_version(request: Request, existing: Stat | None) -> int | None:
     """Return the file version that a conditional write expects to replace, or None if the request
     has no precondition or the file does not exist.
     """

@@ -12,7 +12,7 @@ from contextlib import suppress
 from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.s3.object_store import parent_of, prune_folders
-from filegrid.gateway.s3.upload_folders import at_depth, depths
+from filegrid.gateway.s3.upload_folders import depths, uploads_folder_at
 from filegrid.levels import Level
 
 KEEP_SECONDS = 7 * 24 * 3600
@@ -49,7 +49,7 @@ async def begin_upload(
     now = client.runtime.wall_seconds()
     possible = depths(path)
     for depth in possible:
-        place = at_depth(path, depth)
+        place = uploads_folder_at(path, depth)
         folder = f"{place}/{depth}-{int(now):08x}{tag}"
         try:
             await expire_uploads(client, place, EXPIRED_PER_UPLOAD)
@@ -151,6 +151,6 @@ class UploadExpiry:
         has_scanned = False
         with suppress(GridError):  # a failed scan must not fail the request
             for depth in depths(path):
-                has_scanned |= await expire_uploads(client, at_depth(path, depth))
+                has_scanned |= await expire_uploads(client, uploads_folder_at(path, depth))
         if not has_scanned:
             self._next.pop(known, None)  # the caller may have access along another path

@@ -289,7 +289,7 @@ class Operations:
 
     def rename(self, path: str, target: str, flags: int) -> int:
         if self.kernel.asks():
-            self._run(path, lambda: self._tree.set_aside(path, target))
+            self._run(path, lambda: self._tree.hide_replaced(path, target))
             return 0
         if flags & ~_NO_REPLACE:
             raise _os_error(errno.EINVAL, path)

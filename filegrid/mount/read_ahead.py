@@ -44,7 +44,7 @@ class ReadAhead:
         if offset >= end:
             return []
         for run in reversed(self._runs):
-            if run.content is content and run.takes(offset):
+            if run.content is content and run.is_sequential(offset):
                 break
         else:
             self._runs.append(_Run(content, end))
@@ -84,7 +84,7 @@ class _Run:
         self._bytes = FIRST_BYTES
         self._segments: deque[_Segment] = deque()
 
-    def takes(self, offset: int) -> bool:
+    def is_sequential(self, offset: int) -> bool:
         return self._first <= offset <= self._next + NEAR_BYTES
 
     async def read(self, offset: int, end: int) -> list[memoryview]:

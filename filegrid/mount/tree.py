@@ -114,7 +114,9 @@ class MountTree:
             except NoSuchPath:
                 self._attributes.drop(place)  # the kernel looks the name up again
                 raise
-            opened = OpenFile(self._client, place, content, self.capacity, self._ahead, self._noted)
+            opened = OpenFile(
+                self._client, place, content, self.capacity, self._ahead, self._on_new_version
+            )
             file = self._files.setdefault(place, opened)  # a concurrent open may have won
         file.users += 1
         known = self._attributes.cached(place)
@@ -122,7 +124,7 @@ class MountTree:
             self._attributes.changed(place, file.stat)
             self.changed(path)
         is_kept = self._cached.get(place) == file.stat.content_id
-        self._keeps(place, file.stat)
+        self._record_kernel_content(place, file.stat)
         if truncate:
             await self._truncate_opened(file)
         return file, is_kept
@@ -149,7 +151,7 @@ class MountTree:
                 None,
                 self.capacity,
                 self._ahead,
-                self._noted,
+                self._on_new_version,
                 mode=mode & 0o777,
                 is_exclusive=is_exclusive,
             )
@@ -251,7 +253,7 @@ class MountTree:
             if is_leaving:
                 self._removals.over(goal)
 
-    async def set_aside(self, path: str, hidden: str) -> None:
+    async def hide_replaced(self, path: str, hidden: str) -> None:
         """Hide an open file that another client has replaced or removed. Its readers keep the old
         version.
         """
@@ -352,7 +354,7 @@ class MountTree:
     def _now_ns(self) -> int:
         return round(self._client.runtime.wall_seconds() * NANOSECONDS)
 
-    def _noted(self, file: OpenFile, stat: Stat, is_foreign: bool) -> None:
+    def _on_new_version(self, file: OpenFile, stat: Stat, is_foreign: bool) -> None:
         """Record the new version of an open file.
 
         :param is_foreign: another client wrote the version, so the kernel's attributes are stale.
@@ -363,7 +365,7 @@ class MountTree:
             self._attributes.changed(file.path, stat)
         else:
             self._record(file.path, stat)
-        self._keeps(file.path, stat)
+        self._record_kernel_content(file.path, stat)
         last_change, file.last_change = file.last_change, None
         if last_change is not None and (
             last_change.kind in _GONE or last_change.version > stat.version
@@ -371,7 +373,7 @@ class MountTree:
             self._attributes.drop(file.path)  # another client's change overtook our response
             self._tasks.begin(self._follow(file, last_change))
 
-    def _keeps(self, place: str, stat: Stat) -> None:
+    def _record_kernel_content(self, place: str, stat: Stat) -> None:
         if len(self._cached) >= MAX_CACHED_PATHS:
             self._cached.clear()
         self._cached[place] = stat.content_id

@@ -569,18 +569,18 @@ class Names(Changing):
         self.grid.advance(1)
         taken = {path for path, is_replaced in told if is_replaced}
         self.assertEqual(taken, {"/a", "/b", "/c", "/e"})
-        self.run_(self.tree.set_aside("/a", f"/{HIDDEN}1"))
+        self.run_(self.tree.hide_replaced("/a", f"/{HIDDEN}1"))
         self.assertEqual((self.size("/a"), self.run_(files["a"].read(0, 9))), (5, b"a"))
         with self.assertRaises(VersionConflict):
             self.run_(files["a"].write(b"lost", 0))
         self.run_(files["d"].write(b"!", 1))
         with self.assertRaises(OSError):
-            self.run_(self.tree.set_aside("/new", f"/{HIDDEN}2"))
+            self.run_(self.tree.hide_replaced("/new", f"/{HIDDEN}2"))
         self.close(files["d"])
         self.assertEqual(self.read("/new"), b"d!")
         self.run_(self.tree.release(files["e"]))
         files["e"] = self.open("/e")  # before the kernel is notified
         with self.assertRaises(OSError):
-            self.run_(self.tree.set_aside("/e", f"/{HIDDEN}3"))
+            self.run_(self.tree.hide_replaced("/e", f"/{HIDDEN}3"))
         for name in "abce":
             self.run_(self.tree.release(files[name]))

@@ -18,7 +18,7 @@ from filegrid.client import GridClient, Stat
 from filegrid.errors import GridError, NoSuchPath, NotPermitted
 from filegrid.gateway.files import ClientFor, with_parents
 from filegrid.gateway.page.json_api import flag_in, json_response, number_in, read_json, text_in
-from filegrid.gateway.s3.upload_folders import at_depth, depths
+from filegrid.gateway.s3.upload_folders import depths, uploads_folder_at
 from filegrid.gateway.upload_expiry import begin_upload, finish_upload
 from filegrid.http.messages import Answer, Handler, HttpError, Request
 from filegrid.model import BLOCK_BYTES, join_path, split_path
@@ -107,7 +107,7 @@ class ResumableUpload(NamedTuple):
         """Return the folder that holds the pieces, or None if it does not exist."""
         for depth in depths(self.path):
             with suppress(NoSuchPath, NotPermitted):
-                async for one in client.listdir(at_depth(self.path, depth)):
+                async for one in client.listdir(uploads_folder_at(self.path, depth)):
                     if one.name.endswith(self.tag):
                         return one.path
         return None

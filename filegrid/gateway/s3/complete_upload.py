@@ -28,7 +28,7 @@ from filegrid.gateway.s3.copy_sources import CopiedRange, materialize, size_of, 
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.long_requests import answer_when_done
 from filegrid.gateway.s3.object_store import in_folder, parent_of, try_prune_folders
-from filegrid.gateway.s3.objects import may_replace
+from filegrid.gateway.s3.objects import write_conditions
 from filegrid.gateway.s3.parts import MAX_PARTS, even_chunk_bytes
 from filegrid.gateway.s3.properties import Sums, etag_of
 from filegrid.gateway.s3.stored_checksums import checksum_of, known_checksum
@@ -117,7 +117,7 @@ async def _complete(
     )
     _check_size(call, sums.size)
     metadata.update(sums.to_metadata())
-    overwrite, if_version = await may_replace(call)
+    overwrite, if_version = await write_conditions(call)
 
     async def make(completes: str | None) -> Stat:
         requested = ObjectOptions(overwrite, if_version, upload.content_type, metadata, completes)

@@ -9,7 +9,7 @@ from filegrid.errors import FolderNotEmpty, NoSuchPath
 from filegrid.gateway.s3.call import S3Call
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.listings import read_page
-from filegrid.gateway.s3.upload_folders import is_hidden, uploads_around
+from filegrid.gateway.s3.upload_folders import enclosing_uploads_folder, is_hidden
 from filegrid.http.messages import Answer
 
 
@@ -43,6 +43,6 @@ async def _abort_uploads(call: S3Call) -> None:
             if not is_hidden(part.path):
                 return
             with suppress(NoSuchPath):
-                uploads = uploads_around(part.path)
+                uploads = enclosing_uploads_folder(part.path)
                 await call.client.remove(uploads, recursive=True, now=True)
         after = page.after

@@ -13,7 +13,7 @@ from filegrid.gateway.s3.call import S3Call, iso, xml
 from filegrid.gateway.s3.errors import S3Error
 from filegrid.gateway.s3.properties import FOLDER, Sums, etag_of
 from filegrid.gateway.s3.target import encoded
-from filegrid.gateway.s3.upload_folders import after_hidden, is_hidden
+from filegrid.gateway.s3.upload_folders import cursor_after_uploads, is_hidden
 from filegrid.http.messages import Answer
 
 MAX_KEYS = 1000
@@ -60,7 +60,7 @@ async def read_page(call: S3Call, after: str, max_keys: int) -> KeyPage:
         if not after:
             break
         if is_hidden(after):
-            after = after_hidden(after)
+            after = cursor_after_uploads(after)
         elif page.count == max_keys:
             page.after = after
             break

@@ -128,7 +128,7 @@ async def _stat_target(client: GridClient, path: str) -> Stat:
 async def put_object(call: S3Call) -> Answer:
     attributes = attributes_in(call.request.headers)
     call.incoming.keep_checksum(requested_algorithm(call.request.headers))
-    overwrite, if_version = await may_replace(call)
+    overwrite, if_version = await write_conditions(call)
     if call.target.key.endswith("/"):
         _, received = await call.incoming.read(0)
         await make_folder(
@@ -149,7 +149,7 @@ async def put_object(call: S3Call) -> Answer:
     return Answer(headers=headers)
 
 
-async def may_replace(call: S3Call) -> tuple[bool, int | None]:
+async def write_conditions(call: S3Call) -> tuple[bool, int | None]:
     """Translate the preconditions of a write into the arguments `overwrite` and `if_version`.
 
     :raises S3Error: if a precondition already fails.
@@ -211,7 +211,7 @@ async def copy_object(call: S3Call) -> Answer:
             "source and target must both be folders (keys that end with a slash), or both be files",
         )
     attributes = attributes_in(headers) if replaces else source.attributes()
-    overwrite, if_version = await may_replace(call)
+    overwrite, if_version = await write_conditions(call)
     if source.is_folder:
         await make_folder(
             call.client, call.path, attributes, overwrite=overwrite, if_version=if_version

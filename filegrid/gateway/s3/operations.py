@@ -293,7 +293,7 @@ def find_operation(request: Request, target: Target) -> Operation:
     copies = _COPY_SOURCE in request.headers
     routes = (_ROUTES.get((method, resource, selector, copies)) for selector in (*names, ""))
     operation = next(filter(None, routes), None)
-    unknown = [name for name in names if not _takes(operation, name)]
+    unknown = [name for name in names if not _accepts_parameter(operation, name)]
     if operation is None or unknown:
         detail = f" with the query parameter {unknown[0][:60]!r}" if unknown else ""
         raise not_implemented(f"{method} on {resource.value}{detail}")
@@ -310,7 +310,7 @@ def _resource(target: Target) -> Resource:
     return Resource.OBJECT if target.key else Resource.BUCKET
 
 
-def _takes(operation: Operation | None, name: str) -> bool:
+def _accepts_parameter(operation: Operation | None, name: str) -> bool:
     return operation is not None and (name == operation.selector or name in operation.parameters)
 
 

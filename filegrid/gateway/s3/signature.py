@@ -139,9 +139,9 @@ def read_claim(request: Request, target: Target, now: float) -> Claim | None:
     """
     header = request.headers.get("authorization")
     if header is not None and header.startswith("AWS4-"):
-        return _by_header(request, target, header, now)
+        return _claim_from_header(request, target, header, now)
     if "X-Amz-Algorithm" in target:
-        return _by_query(request, target, now)
+        return _claim_from_query(request, target, now)
     if (header is not None and header.startswith("AWS ")) or "AWSAccessKeyId" in target:
         raise not_implemented(
             "signature version 2 (for version 4 in boto3, use Config(signature_version='s3v4'))"
@@ -149,7 +149,7 @@ def read_claim(request: Request, target: Target, now: float) -> Claim | None:
     return None
 
 
-def _by_header(request: Request, target: Target, header: str, now: float) -> Claim:
+def _claim_from_header(request: Request, target: Target, header: str, now: float) -> Claim:
     algorithm, _, rest = header.partition(" ")
     if algorithm != ALGORITHM:
         raise not_implemented(f"the signature algorithm {algorithm[:40]}")
@@ -163,7 +163,7 @@ def _by_header(request: Request, target: Target, header: str, now: float) -> Cla
     payload = request.headers.get("x-amz-content-sha256")
     if payload is None:
         raise S3Error("InvalidRequest", "the header x-amz-content-sha256 is missing")
-    signed_at = request.headers.get("x-amz-date") or _of_date(request.headers.get("date"))
+    signed_at = request.headers.get("x-amz-date") or _amz_date(request.headers.get("date"))
     skew_seconds = abs(now - _seconds(signed_at, credential[2]))
     if skew_seconds > MAX_SKEW_SECONDS:
         raise S3Error(
@@ -179,7 +179,7 @@ def _by_header(request: Request, target: Target, header: str, now: float) -> Cla
     return _claim(request, target, credential, fields, signed_at, payload)
 
 
-def _by_query(request: Request, target: Target, now: float) -> Claim:
+def _claim_from_query(request: Request, target: Target, now: float) -> Claim:
     def wrong(what: str) -> S3Error:
         return S3Error("AuthorizationQueryParametersError", what)
 
@@ -297,7 +297,7 @@ def _seconds(signed_at: str, date: str) -> int:
     return seconds
 
 
-def _of_date(date: str | None) -> str:
+def _amz_date(date: str | None) -> str:
     """Convert the Date header, which some clients sign, to X-Amz-Date's format. Return "" if it is
     invalid.
     """

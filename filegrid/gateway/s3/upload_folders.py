@@ -36,12 +36,12 @@ def is_hidden(path: str) -> bool:
     return _HIDDEN in path
 
 
-def after_hidden(path: str) -> str:
+def cursor_after_uploads(path: str) -> str:
     """Return a listing cursor that skips the whole `.s3-uploads` folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN)] + "\U0010ffff"
 
 
-def uploads_around(path: str) -> str:
+def enclosing_uploads_folder(path: str) -> str:
     """Return the `.s3-uploads` folder that contains `path`."""
     return path[: path.index(_HIDDEN) + len(_HIDDEN) - 1]
 
@@ -55,7 +55,9 @@ async def find_upload(call: S3Call) -> Stat:
     found = _ID.fullmatch(upload_id)
     if found is not None and int(found[1]) in depths(call.path):
         with suppress(NoSuchPath, NotAFolder):
-            upload = await call.client.stat(f"{at_depth(call.path, int(found[1]))}/{upload_id}")
+            upload = await call.client.stat(
+                f"{uploads_folder_at(call.path, int(found[1]))}/{upload_id}"
+            )
             if upload.metadata.get(KEY) == call.target.key:
                 return upload
     await require_bucket(call)
@@ -72,7 +74,7 @@ def depths(path: str) -> range:
     return range(min(1, most), most + 1)
 
 
-def at_depth(path: str, depth: int) -> str:
+def uploads_folder_at(path: str, depth: int) -> str:
     """Return the path of the `.s3-uploads` folder in the ancestor of `path` at the given depth."""
     return "/".join(path.split("/")[: depth + 1]) + f"/{UPLOADS}"
 

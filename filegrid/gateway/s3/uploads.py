@@ -21,10 +21,10 @@ from filegrid.gateway.s3.upload_folders import (
     ALGORITHM,
     KEY,
     TYPE,
-    at_depth,
     depths,
     find_upload,
     no_upload,
+    uploads_folder_at,
 )
 from filegrid.gateway.upload_expiry import begin_upload
 from filegrid.http.messages import Answer
@@ -138,7 +138,7 @@ async def list_uploads(call: S3Call) -> Answer:
     below = f"{call.bucket}/{prefix}"
     for depth in depths(below):
         with suppress(NoSuchPath, NotPermitted):
-            async for one in call.client.listdir(at_depth(below, depth)):
+            async for one in call.client.listdir(uploads_folder_at(below, depth)):
                 key = one.metadata.get(KEY)  # uploads from the web page have no key
                 if key is None or not key.startswith(prefix):
                     continue

@@ -32,7 +32,7 @@ class AttributeClient(Actor):
     def choose(self) -> Act:
         if len(self.modes) < MAX_FILES:
             return self._create
-        acts = (self._change, self._change, self._look, self._look)
+        acts = (self._change, self._change, self._check_some_mode, self._check_some_mode)
         return self._random.choice((*acts, self._replace, self._append, self._rename, self._remove))
 
     async def _create(self) -> None:
@@ -51,17 +51,17 @@ class AttributeClient(Actor):
         attributes.mode = mode
         request = SetAttributes(path=path, attributes=attributes, base_version=stat.version)
         changing = self.client.access.session.change(request, Node)
-        self._then(path, mode, await self._done(f"set {path} 0{mode:o}", changing))
+        self._update_model(path, mode, await self._done(f"set {path} 0{mode:o}", changing))
 
     async def _replace(self) -> None:
         path = self._some_file()
         writing = self.client.write_bytes(path, self._content(), overwrite=True)
-        self._then(path, self.modes[path], await self._done(f"replace {path}", writing))
+        self._update_model(path, self.modes[path], await self._done(f"replace {path}", writing))
 
     async def _append(self) -> None:
         path = self._some_file()
         appending = self.client.append(path, self._content())
-        self._then(path, self.modes[path], await self._done(f"append {path}", appending))
+        self._update_model(path, self.modes[path], await self._done(f"append {path}", appending))
 
     async def _rename(self) -> None:
         path, target = self._some_file(), self._new_path()
@@ -76,10 +76,10 @@ class AttributeClient(Actor):
         if await self._done(f"remove {path}", self.client.remove(path)) is not False:
             del self.modes[path]
 
-    async def _look(self) -> None:
-        await self._look_at(self._some_file())
+    async def _check_some_mode(self) -> None:
+        await self._check_mode(self._some_file())
 
-    async def _look_at(self, path: str) -> bool:
+    async def _check_mode(self, path: str) -> bool:
         stat = await self._stat(path)
         if stat is not None and stat.mode != self.modes[path]:
             raise InvariantViolation(
@@ -102,7 +102,7 @@ class AttributeClient(Actor):
         except NOT_APPLIED_ERRORS:
             return False
 
-    def _then(self, path: str, mode: int | None, done: bool | None) -> None:
+    def _update_model(self, path: str, mode: int | None, done: bool | None) -> None:
         if done:
             self.modes[path] = mode
         elif done is None:
@@ -122,7 +122,7 @@ class AttributeClient(Actor):
 
     async def check(self) -> None:
         for path in self.modes:
-            if not await self._look_at(path):
+            if not await self._check_mode(path):
                 raise InvariantViolation(
                     ERRORS_INVARIANT, f"cannot stat {path} after all faults were cleared"
                 )

@@ -35,7 +35,9 @@ MAX_QUOTA_FILES = 8
 MAX_QUOTA_BYTES = 40_000
 
 FASTEST_RATE = 1.05
-"""The highest rate of a head's clock, which can shorten a retention period by this factor."""
+"""The maximum speed of a head's simulated clock relative to true time. A fast clock shortens a
+trash retention period by this factor.
+"""
 
 
 class PolicyClient(Actor):
@@ -61,7 +63,13 @@ class PolicyClient(Actor):
             return self._begin
         acts = [
             *(self._write, self._write, self._write, self._replace, self._remove, self._remove),
-            *(self._restore, self._restore, self._look, self._change_quota, self._empty_trash),
+            *(
+                self._restore,
+                self._restore,
+                self._check_folder,
+                self._change_quota,
+                self._empty_trash,
+            ),
             *(self._change_replication, self._remove_folder),
         ]
         return self._random.choice(acts)
@@ -86,13 +94,13 @@ class PolicyClient(Actor):
         }
         if model.replication is not None:
             values["replication"] = model.replication
-        if await self._done(f"policy of {path} {values}", self._order(path, **values)):
+        if await self._done(f"policy of {path} {values}", self._set_policy(path, **values)):
             self._model = model
 
-    def _order(self, path: str, **values: int) -> Coroutine[Deferred[Any], Any, object]:
+    def _set_policy(self, path: str, **values: int) -> Coroutine[Deferred[Any], Any, object]:
         return self._operator.set_policy(path, unset=(), **values)
 
-    async def _changed(
+    async def _try_change(
         self,
         what: str,
         change: Coroutine[Deferred[Any], Any, object],
@@ -133,22 +141,22 @@ class PolicyClient(Actor):
         return bool(done)
 
     async def _write(self) -> None:
-        model = self._needed()
+        model = self._current_model()
         path = f"{model.path}/{self._new_name()}"
         if self._random.random() < 0.3:
             if len(model.folders) < MAX_FOLDERS:
-                if await self._changed(f"mkdir {path}", self._mkdir(path)):
+                if await self._try_change(f"mkdir {path}", self._mkdir(path)):
                     model.folders.add(path)
                 return
             path = f"{self._random.choice(sorted(model.folders))}/{self._new_name()}"
         content = self._content_for(model)
         over = model.is_over(files=1, size=len(content))
         writing = self.client.write_bytes(path, content)
-        if await self._changed(f"create {path} {len(content)}", writing, over_quota=over):
+        if await self._try_change(f"create {path} {len(content)}", writing, over_quota=over):
             model.files[path] = content
 
     async def _replace(self) -> None:
-        model = self._needed()
+        model = self._current_model()
         if not model.files:
             return
         path = self._random.choice(list(model.files))
@@ -157,29 +165,29 @@ class PolicyClient(Actor):
         over = model.is_over(files=0, size=len(content) - len(old))
         began = self._world.seconds
         writing = self.client.write_bytes(path, content, overwrite=True)
-        if await self._changed(f"replace {path} {len(content)}", writing, over_quota=over):
+        if await self._try_change(f"replace {path} {len(content)}", writing, over_quota=over):
             self._record_trashed(model, path, {"": old}, began)
             model.files[path] = content
 
     async def _remove(self) -> None:
-        model = self._needed()
+        model = self._current_model()
         if not model.files:
             return
         path, now = self._random.choice(list(model.files)), self._random.random() < 0.2
         began = self._world.seconds
         what = f"remove {path}{' now' if now else ''}"
-        if await self._changed(what, self.client.remove(path, now=now)):
+        if await self._try_change(what, self.client.remove(path, now=now)):
             content = model.files.pop(path)
             if not now:
                 self._record_trashed(model, path, {"": content}, began)
 
     async def _remove_folder(self) -> None:
         """Remove a subfolder recursively."""
-        model = self._needed()
+        model = self._current_model()
         if not model.folders:
             return
         path, began = self._random.choice(sorted(model.folders)), self._world.seconds
-        if await self._changed(f"remove {path}", self.client.remove(path, recursive=True)):
+        if await self._try_change(f"remove {path}", self.client.remove(path, recursive=True)):
             model.folders.discard(path)
             inside = [one for one in model.files if one.startswith(f"{path}/")]
             files = {one[len(path) :]: model.files.pop(one) for one in inside}
@@ -193,14 +201,14 @@ class PolicyClient(Actor):
 
     async def _restore(self) -> None:
         """Restore a trash entry to its original path or to a path without a policy."""
-        model = self._needed()
-        listed = await self._look_at_trash(model)
+        model = self._current_model()
+        listed = await self._check_trash(model)
         if not listed:
             return
         one = self._random.choice(listed)
         if one.kind == "file" and model.steady and self._random.random() < 0.3:
             target = f"{self.folder}/{self._new_name()}"
-            taken = await self._restored(one, target)
+            taken = await self._try_restore(one, target)
             if taken is not None:
                 self._outside[target] = taken.files[""]
             return
@@ -212,13 +220,13 @@ class PolicyClient(Actor):
             refusal = NoSuchPath
         else:
             over = model.is_over(files=one.files, size=one.bytes)
-        taken = await self._restored(one, one.path, over_quota=over, refusal=refusal)
+        taken = await self._try_restore(one, one.path, over_quota=over, refusal=refusal)
         if taken is not None:
             if one.kind == "folder":
                 model.folders.add(one.path)
             model.files.update({one.path + below: data for below, data in taken.files.items()})
 
-    async def _restored(
+    async def _try_restore(
         self,
         one: Trashed,
         target: str,
@@ -227,60 +235,60 @@ class PolicyClient(Actor):
         refusal: type[GridError] | None = None,
     ) -> TrashEntryModel | None:
         """Restore a trash entry and return its model, or None if it was not restored."""
-        model = self._needed()
-        thrown = model.thrown(one)
+        model = self._current_model()
+        entry_model = model.entry_model(one)
         what = f"restore {one.id} to {target}"
         restoring = self.client.restore(one.id, target)
         try:
-            done = await self._changed(what, restoring, over_quota=over_quota, refusal=refusal)
+            done = await self._try_change(what, restoring, over_quota=over_quota, refusal=refusal)
         except InvariantViolation as broken:
             if not isinstance(broken.__cause__, NoSuchPath):
                 raise
-            listed = await self._look_at_trash(model)
+            listed = await self._check_trash(model)
             if listed is not None and one.id in [each.id for each in listed]:
                 raise
             return None  # the entry has expired in the meantime
         if not done:
             return None
-        model.trash.remove(thrown)
-        for below, data in thrown.files.items():
+        model.trash.remove(entry_model)
+        for below, data in entry_model.files.items():
             await self._check_file(target + below, data)
-        return thrown
+        return entry_model
 
     async def _empty_trash(self) -> None:
         """Purge one entry from the trash."""
-        model = self._needed()
-        listed = await self._look_at_trash(model)
+        model = self._current_model()
+        listed = await self._check_trash(model)
         if listed:
             one = self._random.choice(listed)
-            thrown = model.thrown(one)
+            entry_model = model.entry_model(one)
             emptying = self._operator.empty_trash(one.id)
-            if await self._changed(f"empty {one.id} {one.path}", emptying):
-                thrown.kept_until = 0.0
+            if await self._try_change(f"empty {one.id} {one.path}", emptying):
+                entry_model.kept_until = 0.0
 
     async def _change_quota(self) -> None:
-        model = self._needed()
+        model = self._current_model()
         files = self._random.randint(2, MAX_QUOTA_FILES)
-        order = self._order(model.path, quota_files=files)
-        if await self._changed(f"quota of {model.path} {files}", order):
+        order = self._set_policy(model.path, quota_files=files)
+        if await self._try_change(f"quota of {model.path} {files}", order):
             model.quota_files = files
 
     async def _change_replication(self) -> None:
-        """Change the replication, at most once per folder so that replica counts stay
-        predictable.
+        """Change the folder's replication factor, at most once per folder so that replica counts
+        stay predictable.
         """
-        model = self._needed()
+        model = self._current_model()
         replication = self._random.choice(self._replications)
         if replication is None or not model.steady or model.replication is not None:
             return
-        order = self._order(model.path, replication=replication)
+        order = self._set_policy(model.path, replication=replication)
         model.steady = False
-        if await self._changed(f"policy of {model.path} {replication}", order):
+        if await self._try_change(f"policy of {model.path} {replication}", order):
             model.replication = replication
 
     # Verification.
 
-    def _needed(self) -> FolderModel:
+    def _current_model(self) -> FolderModel:
         assert self._model is not None
         return self._model
 
@@ -297,12 +305,12 @@ class PolicyClient(Actor):
         self._count += 1
         return str(self._count)
 
-    async def _look(self) -> bool:
+    async def _check_folder(self) -> bool:
         """Compare the folder with the model, and return whether the grid answered.
 
         :raises InvariantViolation: if the folder differs from the model.
         """
-        model = self._needed()
+        model = self._current_model()
         try:
             found = await self._ask("walk", self._walk(model.path))
             folders = await self._ask("policies", self.client.policies())
@@ -317,21 +325,21 @@ class PolicyClient(Actor):
             raise InvariantViolation(
                 DURABILITY_INVARIANT, f"the paths {differ} are missing or unexpected"
             )
-        said = {one.path: one for one in folders}
-        self._check_policy(model, said.get(model.path))
-        return await self._look_at_trash(model) is not None
+        reported = {one.path: one for one in folders}
+        self._check_policy(model, reported.get(model.path))
+        return await self._check_trash(model) is not None
 
     async def _walk(self, path: str) -> set[str]:
         return {stat.path async for stat in self.client.walk(path)}
 
-    def _check_policy(self, model: FolderModel, said: FolderPolicy | None) -> None:
+    def _check_policy(self, model: FolderModel, reported: FolderPolicy | None) -> None:
         wanted = (
             *(model.replication, model.keep_seconds),
             *(model.quota_files, model.quota_bytes, len(model.files), model.size),
         )
-        found = said and (
-            *(said.replication, said.trash_seconds),
-            *(said.quota_files, said.quota_bytes, said.used_files, said.used_bytes),
+        found = reported and (
+            *(reported.replication, reported.trash_seconds),
+            *(reported.quota_files, reported.quota_bytes, reported.used_files, reported.used_bytes),
         )
         if found != wanted:
             raise InvariantViolation(
@@ -339,7 +347,7 @@ class PolicyClient(Actor):
                 f"{model.path} has the policy and usage {found}, expected {wanted}",
             )
 
-    async def _look_at_trash(self, model: FolderModel) -> list[Trashed] | None:
+    async def _check_trash(self, model: FolderModel) -> list[Trashed] | None:
         """Verify and return the folder's trash entries, or None if the grid did not answer.
 
         :raises InvariantViolation: if an entry is missing or unexpected.
@@ -347,14 +355,14 @@ class PolicyClient(Actor):
         listed = await self._ask("list the trash", self._list_trash(model.path))
         if listed is None:
             return None
-        there = [model.thrown(one) for one in listed]
+        there = [model.entry_model(one) for one in listed]
         left = [one for one in model.trash if one not in there]
         lost = [one.path for one in left if self._world.seconds < one.kept_until]
         if lost:
-            told = await self._ask("events", self.client.events())
-            if told is None:
+            event_log = await self._ask("events", self.client.events())
+            if event_log is None:
                 return None
-            has_yielded = any(one["kind"] == "trash_yielded" for one in told["events"])
+            has_yielded = any(one["kind"] == "trash_yielded" for one in event_log["events"])
             if not (has_yielded and self._damage.was_full):
                 raise InvariantViolation(
                     POLICY_INVARIANT, f"the trash lost {lost} before the retention period ended"
@@ -369,7 +377,7 @@ class PolicyClient(Actor):
 
     async def check(self) -> None:
         model = self._model
-        if model is not None and not await self._look():
+        if model is not None and not await self._check_folder():
             raise InvariantViolation(
                 ERRORS_INVARIANT, f"cannot inspect {model.path} after all faults were cleared"
             )
@@ -382,7 +390,7 @@ class PolicyClient(Actor):
             return
         becomes = self._world.wait_until
         await becomes(
-            "files do not have the replication of their folder policy", self._are_followed
+            "files do not have the replication of their folder policy", self._has_policy_replication
         )
         if model.keep_seconds == SHORT_SECONDS:
             await becomes("the trash still holds expired entries", self._is_trash_empty)
@@ -404,11 +412,11 @@ class PolicyClient(Actor):
             )
         return found is not None
 
-    async def _are_followed(self) -> bool:
+    async def _has_policy_replication(self) -> bool:
         """Return whether every file has the replication that its policy requires."""
         usual = self._world.scenario.replication
         wanted = dict.fromkeys(self._outside, usual)
-        model = self._needed()
+        model = self._current_model()
         wanted |= dict.fromkeys(model.files, model.replication or usual)
         return all([await self._replication(path) == each for path, each in wanted.items()])
 
@@ -416,4 +424,4 @@ class PolicyClient(Actor):
         return (await self.client.stat(path)).replication
 
     async def _is_trash_empty(self) -> bool:
-        return await self._look_at_trash(self._needed()) == []
+        return await self._check_trash(self._current_model()) == []

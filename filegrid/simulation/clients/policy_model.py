@@ -20,7 +20,7 @@ class TrashEntryModel:
     files: dict[str, bytes]
     kept_until: float
 
-    def is_shown_as(self, listed: Trashed) -> bool:
+    def matches_listed(self, listed: Trashed) -> bool:
         size = sum(map(len, self.files.values()))
         return (listed.path, listed.files, listed.bytes) == (self.path, len(self.files), size)
 
@@ -51,7 +51,7 @@ class FolderModel:
         :raises InvariantViolation: if the client never trashed such an entry.
         """
         for one in self.trash:
-            if one.is_shown_as(listed):
+            if one.matches_listed(listed):
                 return one
         raise InvariantViolation(
             POLICY_INVARIANT, f"the trash lists {listed}, which was never removed"

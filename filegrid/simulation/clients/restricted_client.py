@@ -35,7 +35,9 @@ MAX_BYTES = 9000
 ACTS = 5
 
 DRILL_CLIENTS = ("neighbour", "latecomer")
-"""The names of the clients that the drills create at the end of a run."""
+"""The names of the clients that the simulator's final recovery checks create at the end of a
+run.
+"""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -59,7 +61,7 @@ class RestrictedClient(Actor):
         super().__init__(world, name)
         self._operator = operator
         self._others = others
-        self._rooms: list[GrantedFolder] = []
+        self._folders: list[GrantedFolder] = []
         self._may_see_more = False  # an abandoned folder may still be readable
 
     async def prepare(self) -> None:
@@ -72,7 +74,7 @@ class RestrictedClient(Actor):
         await operator.grant(self.name, "change", self.folder)
 
     def choose(self) -> Act:
-        return self._open_room if len(self._rooms) < MAX_FOLDERS else self._act
+        return self._create_folder if len(self._folders) < MAX_FOLDERS else self._act
 
     async def _act(self) -> None:
         """Run several operations in a row, so that each grant is exercised well."""
@@ -88,27 +90,27 @@ class RestrictedClient(Actor):
             ),
         ]
         for act in self._random.choices(acts, k=ACTS):
-            if len(self._rooms) == MAX_FOLDERS:
+            if len(self._folders) == MAX_FOLDERS:
                 await act()
 
     # The operator's actions.
 
-    async def _open_room(self) -> None:
+    async def _create_folder(self) -> None:
         self._count += 1
         path = f"{ROOMS}/{self._count}"
         making = self._operator.mkdir(path, parents=True)
         if await self._done(f"make {path}", making):
-            self._rooms.append(GrantedFolder(path=path))
+            self._folders.append(GrantedFolder(path=path))
 
     async def _grant(self) -> None:
-        room, right = self._random.choice(self._rooms), self._random.choice(list(Right))
-        if await self._done(f"grant {right} at {room.path}", self._order(right, room.path)):
+        room, right = self._random.choice(self._folders), self._random.choice(list(Right))
+        if await self._done(f"grant {right} at {room.path}", self._set_grant(right, room.path)):
             room.right = right
         else:
-            self._rooms.remove(room)
+            self._folders.remove(room)
             self._may_see_more = True
 
-    async def _order(self, right: Right, path: str) -> None:
+    async def _set_grant(self, right: Right, path: str) -> None:
         operator = self._operator
         if right:
             await operator.grant(self.name, str(right), path)
@@ -119,11 +121,11 @@ class RestrictedClient(Actor):
     # The restricted client's actions.
 
     async def _write(self) -> None:
-        room = self._random.choice(self._rooms)
+        room = self._random.choice(self._folders)
         self._count += 1
         path, content = f"{room.path}/{self._count}", self._content()
         may = room.right >= Right.ADD
-        if await self._tries(f"create {path}", self.client.write_bytes(path, content), may):
+        if await self._try_change(f"create {path}", self.client.write_bytes(path, content), may):
             room.files[path] = content
 
     async def _replace(self) -> None:
@@ -132,7 +134,7 @@ class RestrictedClient(Actor):
             return
         content, old = self._content(), room.files.pop(path)
         writing = self.client.write_bytes(path, content, overwrite=True)
-        done = await self._tries(f"replace {path}", writing, room.right >= Right.CHANGE)
+        done = await self._try_change(f"replace {path}", writing, room.right >= Right.CHANGE)
         if done is not None:
             room.files[path] = content if done else old
 
@@ -142,18 +144,20 @@ class RestrictedClient(Actor):
             return
         old = room.files.pop(path)
         may = room.right >= Right.CHANGE
-        if await self._tries(f"remove {path}", self.client.remove(path), may) is False:
+        if await self._try_change(f"remove {path}", self.client.remove(path), may) is False:
             room.files[path] = old
 
     async def _rename(self) -> None:
         room, path = self._some_file()
         if not path:
             return
-        to, old = self._random.choice(self._rooms), room.files.pop(path)
+        to, old = self._random.choice(self._folders), room.files.pop(path)
         self._count += 1
         target = f"{to.path}/{self._count}"
         may = min(room.right, to.right) >= Right.CHANGE
-        done = await self._tries(f"rename {path} {target}", self.client.rename(path, target), may)
+        done = await self._try_change(
+            f"rename {path} {target}", self.client.rename(path, target), may
+        )
         if done:
             to.files[target] = old
         elif done is False:
@@ -166,7 +170,9 @@ class RestrictedClient(Actor):
 
     async def _read_file(self, room: GrantedFolder, path: str) -> None:
         try:
-            data = await self._sees(path, self.client.read_bytes(path), room.right >= Right.READ)
+            data = await self._try_query(
+                path, self.client.read_bytes(path), room.right >= Right.READ
+            )
         except NoSuchPath:
             raise InvariantViolation(
                 DURABILITY_INVARIANT, f"{path} was acknowledged and is gone"
@@ -178,11 +184,11 @@ class RestrictedClient(Actor):
 
     async def _list(self) -> None:
         """Verify that a listing shows only readable folders, and is denied if there are none."""
-        may = max((room.right for room in self._rooms), default=Right.NONE) >= Right.READ
+        may = max((room.right for room in self._folders), default=Right.NONE) >= Right.READ
         if not may and self._may_see_more:
             return
-        listed = await self._sees(ROOMS, self._names(ROOMS), may)
-        for room in self._rooms if listed is not None else ():
+        listed = await self._try_query(ROOMS, self._names(ROOMS), may)
+        for room in self._folders if listed is not None else ():
             assert listed is not None
             if (room.path in listed) is not (room.right >= Right.READ):
                 raise InvariantViolation(
@@ -200,17 +206,17 @@ class RestrictedClient(Actor):
         paths = [path for one in others for path in (one.folder, *one.contents)]
         path = self._random.choice([*paths, "/", "/nothing"])
         if path != "/":  # the root is visible because it contains the client's folder
-            await self._sees(path, self.client.stat(path), False)
-            await self._sees(path, self.client.read_bytes(path), False)
+            await self._try_query(path, self.client.stat(path), False)
+            await self._try_query(path, self.client.read_bytes(path), False)
 
     def _some_file(self) -> tuple[GrantedFolder, str]:
-        room = self._random.choice(self._rooms)
+        room = self._random.choice(self._folders)
         return room, self._random.choice([*room.files] or [""])
 
     def _content(self) -> bytes:
         return self._new_content(self._random.randint(0, MAX_BYTES))
 
-    async def _tries(
+    async def _try_change(
         self, what: str, change: Coroutine[Deferred[Any], Any, object], may: bool
     ) -> bool | None:
         """Await a change and return whether it was applied, or None if the outcome is unknown."""
@@ -234,7 +240,7 @@ class RestrictedClient(Actor):
             )
         return done and not refused
 
-    async def _sees(
+    async def _try_query(
         self, path: str, question: Coroutine[Deferred[Any], Any, T], may: bool
     ) -> T | None:
         """Await a query and return its result, or None if it was denied or not answered."""
@@ -259,7 +265,7 @@ class RestrictedClient(Actor):
     # Final check.
 
     async def check(self) -> None:
-        for room in self._rooms:
+        for room in self._folders:
             for path in room.files:
                 await self._read_file(room, path)
         await self._list()

@@ -44,13 +44,13 @@ class SharedTrees:
 
     def __init__(self) -> None:
         self.histories: dict[str, list[Call]] = {}
-        self._looked_through: set[str] = set()
+        self._checked: set[str] = set()
 
-    def to_look_through(self) -> Iterator[str]:
+    def unchecked_folders(self) -> Iterator[str]:
         """Yield each top-level folder once, across all callers, for the final check."""
         for top in self.histories:
-            if top not in self._looked_through:
-                self._looked_through.add(top)
+            if top not in self._checked:
+                self._checked.add(top)
                 yield top
 
     def now(self) -> str:
@@ -87,7 +87,7 @@ class SharedFolderClient(Actor):
             await self._call(verb, (path, value, flag), self._note_version(writing))
         elif verb == "copy":
             target = self._some_path(top)
-            if await self._copies_at_once():
+            if await self._supports_atomic_copy():
                 copying = client.copy(text, _text(target), overwrite=flag)
                 await self._call(verb, (path, target, flag), self._note_version(copying))
         elif verb == "rename":
@@ -101,8 +101,10 @@ class SharedFolderClient(Actor):
         else:
             await self._call(verb, (path,), self._names_in(text))
 
-    async def _copies_at_once(self) -> bool:
-        """Return whether all heads support atomic copies. Until then a copy reads and rewrites."""
+    async def _supports_atomic_copy(self) -> bool:
+        """Return whether all heads support atomic copies. Otherwise a client copies a file by
+        reading and rewriting it.
+        """
         try:
             return await heads_support(self.client.access.session, Level.RIGHTS)
         except NOT_APPLIED_ERRORS:
@@ -153,7 +155,7 @@ class SharedFolderClient(Actor):
 
     async def check(self) -> None:
         """List the final contents of the shared trees, so that they are part of the history."""
-        for top in self._trees.to_look_through():
+        for top in self._trees.unchecked_folders():
             folders: list[PathComponents] = [(top,)]
             while folders:
                 folder = folders.pop()

@@ -124,8 +124,8 @@ class WorkloadClient(SharedFileClient):
                 return
 
     async def _append_to(self, path: str) -> bool:
-        """Append to a file, and return whether more appends can follow. Duplicates are
-        detectable.
+        """Append unique data to a file, so that a duplicated append is detectable. Return whether
+        the file's contents are still known exactly, which further appends require.
         """
         contents = self.contents[path]
         if contents is None or len(contents) != 1:
@@ -169,8 +169,8 @@ class WorkloadClient(SharedFileClient):
             self._note(target, done, contents)
 
     async def _join(self) -> None:
-        """Concatenate two files. Depending on their lengths, the result shares all chunks or
-        none.
+        """Concatenate two files. Depending on their lengths, the result either reuses their chunks
+        or gets new ones.
         """
         sources = [path for path in (self._some_file(), self._some_file()) if path is not None]
         contents = [self.contents[path] or set() for path in sources]
