@@ -180,7 +180,7 @@ class GridClient(FileClient):
         No timer or connection is left on the reactor.
         """
         if isinstance(self.context.session, KeySession):
-            await self.context.end_own()
+            await self.context.close_queues()
             await self.context.session.close()
             return
         if self._renewal is not None:

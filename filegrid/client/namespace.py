@@ -27,7 +27,7 @@ LIST_PAGE = 1000
 """The number of entries in one page. A page is a consistent snapshot; a whole listing is not."""
 
 MAX_ATTRIBUTE_ATTEMPTS = 5
-"""How often `set_attributes` rereads a path that other clients keep changing."""
+"""The most attempts of `set_attributes` on a path that other clients keep changing."""
 
 
 class NamespaceOperations:

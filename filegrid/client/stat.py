@@ -49,7 +49,7 @@ class Stat(NamedTuple):
     md5: str = ""
     """The hexadecimal MD5 of the content if the writer supplied it; otherwise empty."""
     changed_ns: int | None = None
-    """The ctime set by a mount when it changed content or attributes, in nanoseconds, or None."""
+    """The status change time (ctime) that a mount recorded, in nanoseconds since 1970, or None."""
 
     @property
     def name(self) -> str:

@@ -137,7 +137,7 @@ async def counting(
     await tasks.stop()
 
 
-def differs(path: str) -> AlreadyExists:
+def different_content_error(path: str) -> AlreadyExists:
     return AlreadyExists("already exists with different content", path, advice=TO_REPLACE)
 
 

@@ -109,7 +109,9 @@ class Watch:
         return change
 
     async def next(self) -> Change | None:
-        """Return the next change, or None at the end if the watch does not follow."""
+        """Return the next change. If `follow` is false, return None once no earlier changes are
+        left.
+        """
         while not self._page:
             if not (self._follow or self._is_behind):
                 return None

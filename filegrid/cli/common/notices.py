@@ -39,7 +39,7 @@ async def explain_wait(client: GridClient) -> None:
 
     runtime, session = client.access.runtime, client.access.session
     await runtime.sleep(SILENT_SECONDS)
-    trouble: GridError | None = session.out_of_reach()
+    trouble: GridError | None = session.unreachable_error()
     if trouble is None and not session.is_closed:
         status = await session.call(
             head_pb2.GetStatus(), head_pb2.Status, RetryBudget(runtime, SILENT_SECONDS)

@@ -195,7 +195,7 @@ class AdminOperations:
             if found.leader:
                 break
             # A head that was briefly disconnected knows no leader yet; another head may.
-            session.ask_another()
+            session.try_another_head()
             await deferLater(session.runtime.clock, LEADERLESS_SECONDS)
             found = await session.call(head_pb2.GetStatus(), head_pb2.Status)
         return status_document(found)

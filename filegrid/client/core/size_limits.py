@@ -49,7 +49,7 @@ def is_inline(
 
     The caller must ensure that the data is in memory and no longer than one chunk.
     """
-    return session.takes_inline(length, now, path, replication)
+    return session.accepts_inline(length, now, path, replication)
 
 
 def is_batched(length: int, *, in_memory: bool) -> bool:

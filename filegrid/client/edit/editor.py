@@ -256,7 +256,7 @@ class FileEditor:
         if self._publication is None:
             self._publication = self._new_publication(draft)
         if not self.is_removed:
-            await self._publication.go_on()
+            await self._publication.send_complete_chunks()
         if draft.held.size > MAX_HELD_BYTES or len(draft.written) > MAX_WRITTEN_RANGES:
             if self.is_removed:
                 raise NoSpace(

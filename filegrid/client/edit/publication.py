@@ -64,7 +64,7 @@ class Publication:
         """The id of the new version; empty until the upload has started."""
         return self._upload.content_id if self._upload else b""
 
-    async def go_on(self) -> None:
+    async def send_complete_chunks(self) -> None:
         """Send the chunks that sequential writes have completed."""
         draft = self._draft
         if self._upload is None:
@@ -75,7 +75,7 @@ class Publication:
         while draft.size - self.sent > self._upload.next_bytes:
             end = self.sent + self._upload.next_bytes
             await self._send(self._upload, self.sent, end, last=False)
-            for range_ in self._arrived():
+            for range_ in self._released_ranges():
                 draft.forget(*range_)
 
     async def finish(self, path: str, *, replace: bool, base_version: int, passing: bool) -> Stat:
@@ -93,7 +93,7 @@ class Publication:
             self._ranges = self._rest(upload)
         for start, end in self._ranges:
             await self._send(upload, start, end, last=end == draft.size)
-            for range_ in self._arrived():
+            for range_ in self._released_ranges():
                 draft.drop_clean(*range_)
         return await upload.publish(
             replace=replace, base_version=base_version, passing=passing, path=path
@@ -144,7 +144,7 @@ class Publication:
         while self.sent < self._draft.size:
             yield self.sent, min(self._draft.size, self.sent + upload.next_bytes)
 
-    def _arrived(self) -> list[tuple[int, int]]:
+    def _released_ranges(self) -> list[tuple[int, int]]:
         """Return the ranges whose local data the upload has released since the last call."""
         over = [one for one in self._in_flight if one[0].is_over]
         self._in_flight = [one for one in self._in_flight if not one[0].is_over]

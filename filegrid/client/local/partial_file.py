@@ -39,14 +39,14 @@ def is_partial(name: str) -> bool:
     return name.startswith(".") and _NAME.fullmatch(name) is not None
 
 
-def new_partial(path: Path, mode: int) -> int:
+def create_partial(path: Path, mode: int) -> int:
     """Create and lock a part file, and return its descriptor."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     _lock(fd)
     return fd
 
 
-def old_partial(path: Path, access: int = os.O_RDWR) -> int | None:
+def open_abandoned_partial(path: Path, access: int = os.O_RDWR) -> int | None:
     """Open and lock an abandoned part file. Return None if it is missing or in use."""
     try:
         fd = os.open(path, access | os.O_CLOEXEC | os.O_NOFOLLOW)
@@ -75,7 +75,7 @@ def remove_if_abandoned(path: Path) -> None:
     with suppress(OSError):
         if path.is_symlink():  # the temporary name of a link, which cannot be locked
             path.unlink()
-        elif (fd := old_partial(path, os.O_RDONLY | os.O_NONBLOCK)) is not None:
+        elif (fd := open_abandoned_partial(path, os.O_RDONLY | os.O_NONBLOCK)) is not None:
             try:
                 path.unlink()
             finally:

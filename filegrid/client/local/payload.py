@@ -133,7 +133,7 @@ class Spool:
         self._spare_bytes, self._reserved_bytes = memory_bytes, memory_bytes / 2
         self._is_bounded = True
 
-    def lend(self, held: int, count: int) -> bool:
+    def reserve_memory(self, held: int, count: int) -> bool:
         """Try to reserve `count` more bytes of memory for a chunk that holds `held` bytes."""
         is_short = held + count <= SPOOL_BYTES
         if not is_short and not (self._is_bounded and held + count <= PART_BYTES):
@@ -144,12 +144,12 @@ class Spool:
             self._spare_bytes -= count
             return True
 
-    def give_back(self, memory_bytes: int, file_bytes: int = 0) -> None:
+    def unreserve(self, memory_bytes: int, file_bytes: int = 0) -> None:
         with self._lock:
             self._spare_bytes += memory_bytes
             self._file_bytes -= file_bytes
 
-    def add_to_files(self, count: int) -> None:
+    def reserve_file_space(self, count: int) -> None:
         """Reserve `count` bytes of temporary file space.
 
         :raises Busy: if the limit would be exceeded.
@@ -195,7 +195,7 @@ class SpooledPayload:
         """
         missing = self.length + count - self._memory_bytes
         if missing > 0 and self.in_memory:
-            self.in_memory = self._shared.lend(self._memory_bytes, missing)
+            self.in_memory = self._shared.reserve_memory(self._memory_bytes, missing)
             self._memory_bytes += missing if self.in_memory else 0
         return self.in_memory
 
@@ -215,7 +215,7 @@ class SpooledPayload:
                     self._write(data)
                 else:  # no temporary folder is writable
                     self._keep(memoryview(data))
-                self._shared.give_back(self._memory_bytes)
+                self._shared.unreserve(self._memory_bytes)
                 self._memory_bytes = 0
             self.length += len(data)
 
@@ -234,7 +234,7 @@ class SpooledPayload:
             self._pieces.clear()
             if self._spool is not None:
                 self._spool.close()
-            self._shared.give_back(self._memory_bytes, self._file_bytes)
+            self._shared.unreserve(self._memory_bytes, self._file_bytes)
             self._memory_bytes = self._file_bytes = 0
 
     def _keep(self, view: memoryview) -> None:
@@ -247,7 +247,7 @@ class SpooledPayload:
 
     def _claim_file(self, count: int) -> None:
         count += 0 if self._file_bytes else self.length
-        self._shared.add_to_files(count)
+        self._shared.reserve_file_space(count)
         self._file_bytes += count
 
     def _write(self, data: Bytes) -> None:

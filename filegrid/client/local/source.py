@@ -68,7 +68,7 @@ def open_source(path: Path, *, is_file: bool = False) -> LoadedFile | LocalSourc
     source = LocalSource(path)
     if source.size > MAX_SMALL_FILE_BYTES:
         return source
-    if not source.size and source.is_longer():  # files in /proc report a size of 0
+    if not source.size and source.has_grown_since_open():  # files in /proc report a size of 0
         source.close()
         return path.open("rb", buffering=0)
     try:
@@ -204,7 +204,7 @@ class LocalSource:
         """
         with self._lock, local_errors(self.path):
             self._check(self.path.stat())
-        return self.is_longer()
+        return self.has_grown_since_open()
 
     def digest(self, start: int, length: int) -> Digest:
         """Return the chunk digest of this range."""
@@ -213,7 +213,7 @@ class LocalSource:
             hasher.update(self.read(offset, min(STREAM_BYTES, start + length - offset)))
         return hasher.digest()
 
-    def is_longer(self) -> bool:
+    def has_grown_since_open(self) -> bool:
         """Return whether the file has data beyond the size that it had when it was opened."""
         with self._lock, local_errors(self.path):
             return bool(os.pread(self._fd, 1, self.size))

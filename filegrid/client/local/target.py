@@ -14,8 +14,8 @@ from pathlib import Path
 from typing import BinaryIO, Literal, NamedTuple
 
 from filegrid.client.local.partial_file import (
-    new_partial,
-    old_partial,
+    create_partial,
+    open_abandoned_partial,
     partial_name,
     remove_abandoned_parts,
     without_holes,
@@ -109,7 +109,12 @@ def publish(targets: Sequence[LocalTarget]) -> dict[LocalTarget, GridError]:
                 sync_folder(target.folder)
             synced.add(target.folder)
 
-    for step in (LocalTarget.start_writeback, LocalTarget.sync, LocalTarget.appear, sync_name):
+    for step in (
+        LocalTarget.start_writeback,
+        LocalTarget.sync,
+        LocalTarget.move_into_place,
+        sync_name,
+    ):
         for target in targets:
             if target not in failed:
                 try:
@@ -190,15 +195,15 @@ class LocalTarget:
 
     def _open(self, token: str, mode: int) -> int:
         if self._options.resumes:
-            left = old_partial(self._temporary)
+            left = open_abandoned_partial(self._temporary)
             if left is not None:
                 self.is_resumed = True
                 return left
             remove_abandoned_parts(self._temporary)
             with suppress(FileExistsError):  # another download is writing to it
-                return new_partial(self._temporary, mode)
+                return create_partial(self._temporary, mode)
             self._temporary = self._file.parent / partial_name(self.path.name, token)
-        return new_partial(self._temporary, mode)
+        return create_partial(self._temporary, mode)
 
     def remove_abandoned(self) -> None:
         """Remove the part files that killed downloads to the same path left behind."""
@@ -250,7 +255,7 @@ class LocalTarget:
                 os.utime(self._fd, ns=(time.time_ns(), self._options.modified_ns))
             os.fsync(self._fd)
 
-    def appear(self) -> None:
+    def move_into_place(self) -> None:
         """Give the file its final name, which is durable once the folder is synced."""
         with self._lock, local_errors(self.path):
             if self._overwrite:

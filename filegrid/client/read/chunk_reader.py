@@ -59,7 +59,7 @@ class ChunkReader:
             source = self._source or await self._begin()
             try:
                 self._source, blocks = await self._context.hedges.next(
-                    source, self._another, self._retry_budget
+                    source, self._hedge_source, self._retry_budget
                 )
             except TicketRefused as refusal:
                 self._source = None
@@ -68,7 +68,7 @@ class ChunkReader:
             except GridError:
                 self._source = None
                 if not self._retry_budget.left_seconds:
-                    raise self._gave_up() from None
+                    raise self._timeout_error() from None
                 continue
             self._refusals = 0
             pieces = _part(blocks, self._at % BLOCK_BYTES, self._end - self._at)
@@ -106,7 +106,7 @@ class ChunkReader:
             return await self._manifest.placed(self._index)
         return await self._manifest.part(self._index, self._part)
 
-    def _another(self, late: set[str]) -> ReplicaSource | None:
+    def _hedge_source(self, late: set[str]) -> ReplicaSource | None:
         """Return a source for a hedged read, on a healthy server that is not in `late`, or None."""
         avoided = self._avoided() | late
         for replica in self._usable():
@@ -134,12 +134,12 @@ class ChunkReader:
         ]
         self._context.runtime.random.shuffle(usable)
 
-        def merit(replica: wire.Replica) -> tuple[int, bool, int, bool, bool]:
+        def sort_key(replica: wire.Replica) -> tuple[int, bool, int, bool, bool]:
             steps, is_far = self._context.proximity.distance(replica.server, replica.rack)
             is_avoided, is_distant = replica.server in avoided, replica.server in distant
             return _USABLE[replica.state], is_avoided, steps, is_distant, is_far
 
-        return sorted(usable, key=merit)
+        return sorted(usable, key=sort_key)
 
     def _avoided(self) -> set[str]:
         return self._context.unreadable.servers() | self._context.hedges.late_servers()
@@ -182,11 +182,11 @@ class ChunkReader:
                 advice="restore the file from another copy",
             )
         if not await self._retry_budget.pause():
-            raise self._gave_up()
+            raise self._timeout_error()
         self._manifest.forget(self._index)
         self._tried = [source for source in self._tried if source.asked in corrupt]
 
-    def _gave_up(self) -> DeadlineExceeded:
+    def _timeout_error(self) -> DeadlineExceeded:
         reasons = {one.asked: "no reply" for one in self._tried}
         reasons |= {server: why.what for server, why in self._failures().items()}
         reasons |= dict.fromkeys(_down(self._placed), "the server is down")

@@ -128,7 +128,7 @@ class Hedges:
         received_bytes = sum(source.received_bytes for source in race.left)
         if received_bytes != race.received_bytes:
             race.received_bytes, race.silent_since = received_bytes, now
-        usual = self._latencies.elsewhere(race.first.server)
+        usual = self._latencies.median_of_others(race.first.server)
         seconds = UNKNOWN_LATE_SECONDS if usual is None else LATE_FACTOR * usual
         late_at = race.silent_since + max(MIN_LATE_SECONDS, seconds)
         may_ask = late_at <= now and self._tokens >= 1.0

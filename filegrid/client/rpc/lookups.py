@@ -89,7 +89,7 @@ class LookupBatcher:
         if len(wanted) == 1:
             wanted[0].done(await self._session.call(wanted[0].request, wire.OpenedFile))
             return
-        if self._session.knows(Level.INLINE):
+        if self._session.head_supports(Level.INLINE):
             request = wire.OpenMany(files=[one.request for one in wanted])
             with suppress(UnknownRequest):  # leadership moved to an older head
                 answer = await self._session.call(request, wire.OpenedFiles)

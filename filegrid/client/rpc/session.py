@@ -124,18 +124,18 @@ class Session:
     def is_closed(self) -> bool:
         return self._heads.stopped
 
-    def out_of_reach(self) -> Unavailable | None:
+    def unreachable_error(self) -> Unavailable | None:
         """Return an error that explains why no head is reachable, or None if one is."""
         if self._heads.best() is not None:
             return None
         return Unavailable(f"no head can be reached ({'; '.join(self._heads.away())})")
 
-    def knows(self, level: int) -> bool:
+    def head_supports(self, level: int) -> bool:
         """Return whether the head that will be called next supports a feature level."""
         best = self._heads.best()
         return best is not None and supported_level(best[1].peer_hello) >= level
 
-    def ask_another(self) -> None:
+    def try_another_head(self) -> None:
         """Try another head next, because the current one seems to be out of date."""
         best = self._heads.best()
         if best is not None:

@@ -84,7 +84,7 @@ class OpenedSession:
         """
         return next(iter(self._uploads), self._numbers + 1)
 
-    def takes_inline(self, length: int, now: float, path: str, replication: int | None) -> bool:
+    def accepts_inline(self, length: int, now: float, path: str, replication: int | None) -> bool:
         """Return whether the heads are expected to accept this file as inline data."""
         if length > self.inline_bytes or now < self.inline_again_at:
             return False
@@ -93,7 +93,7 @@ class OpenedSession:
             now < refused.get(one, now) for one in _replication_sources(path, replication)
         )
 
-    def refused_inline(self, path: str, replication: int | None, now: float) -> None:
+    def record_inline_refusal(self, path: str, replication: int | None, now: float) -> None:
         """Remember that the heads refused a file as inline data because it needs more replicas than
         there are heads.
 

@@ -84,14 +84,14 @@ class ClientContext:
         object.__setattr__(self, "lookups", LookupBatcher(self.session))
 
     def acting_for(self, access_key: str) -> ClientContext:
-        """Return a context for the requests of one access key; end it with :meth:`end_own`.
+        """Return a context for the requests of one access key; end it with :meth:`close_queues`.
 
         It shares the connections and caches, but has its own batch queues, so requests of
         different keys are never sent together.
         """
         return replace(self, session=KeySession(self.session, access_key))
 
-    async def end_own(self) -> None:
+    async def close_queues(self) -> None:
         """Fail this context's requests in flight, and leave the shared connections open."""
         await self.hedges.close()
         await self.write_batcher.close()
@@ -105,12 +105,12 @@ class ClientContext:
         """
         pending = DeferredList(list(self.complaints), consumeErrors=True)
         await pending.addTimeout(CLOSE_SECONDS, self.runtime.clock)
-        await self.end_own()
+        await self.close_queues()
         self.short_circuit.close()
         self.pool.close()
         await self.session.close()
 
-    def at_most(self, seconds: float) -> float:
+    def cap_timeout(self, seconds: float) -> float:
         """Return `seconds`, capped at the client's timeout."""
         return min(seconds, self.session.timeout_seconds)
 

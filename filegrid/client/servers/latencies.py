@@ -34,12 +34,12 @@ class Latencies:
         self._means[server] = mean
         if mean < MIN_SLOW_SECONDS:
             return ""
-        usual = self.elsewhere(server)
+        usual = self.median_of_others(server)
         if usual is None or mean < SLOW_FACTOR * usual:
             return ""
         return f"reads take {mean:.1f} s to start, compared with {usual:.2f} s on other servers"
 
-    def elsewhere(self, server: str) -> float | None:
+    def median_of_others(self, server: str) -> float | None:
         """Return the median latency of the other servers, or None if too few are known."""
         others = [one for name, one in self._means.items() if name != server]
         return median(others) if len(others) >= MIN_OTHERS else None

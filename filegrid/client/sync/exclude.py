@@ -64,7 +64,7 @@ class Excludes:
         return pattern is not None and pattern.fullmatch(path) is not None
 
 
-def exactly(path: str) -> str:
+def literal_pattern(path: str) -> str:
     """Return the pattern that matches only `path`, which is relative to the synced folder."""
     return "/" + (re.sub(r"[*?\[\\]", r"\\\g<0>", path) if _WILD.search(path) else path)
 

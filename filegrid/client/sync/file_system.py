@@ -8,7 +8,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from filegrid.client.local.partial_file import new_partial, partial_name
+from filegrid.client.local.partial_file import create_partial, partial_name
 
 _TIME_NS = 1_000_000_001_987_654_321
 """The timestamp used for probing. Its second is odd, because some file systems store only even
@@ -37,7 +37,7 @@ def probe_file_system(folder: Path, token: str) -> FileSystem:
     """Probe a folder's file system with a temporary file. Return the defaults if that fails."""
     path = folder / partial_name("Tried", token)
     try:
-        os.close(new_partial(path, 0o600))
+        os.close(create_partial(path, 0o600))
     except OSError:
         return FileSystem()
     found_ns, folds_case = _TIME_NS, False

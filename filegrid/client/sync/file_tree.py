@@ -32,7 +32,7 @@ class Entry(Protocol):
         """The entry's path, in the notation of its tree."""
 
     @property
-    def looks(self) -> EntryInfo: ...
+    def entry_info(self) -> EntryInfo: ...
 
 
 S = TypeVar("S", bound=Entry)
@@ -216,8 +216,13 @@ class FileTree(ABC, Generic[T, S]):
 
     async def back_up(self, pair: Pair[S, T]) -> None:
         """Copy the target's file or link to the backup folder, if there is one."""
-        target, looks = pair.target, pair.target_info
-        if self.backups is not None and target and looks and looks.kind in ("file", "link"):
+        target, entry_info = pair.target, pair.target_info
+        if (
+            self.backups is not None
+            and target
+            and entry_info
+            and entry_info.kind in ("file", "link")
+        ):
             await self.backups.save(target, pair.inner)
 
     @abstractmethod

@@ -28,7 +28,7 @@ class GridEntry(NamedTuple):
         return self.stat.path
 
     @property
-    def looks(self) -> EntryInfo:
+    def entry_info(self) -> EntryInfo:
         stat = self.stat
         time_ns = stat.modified_ns if stat.is_folder else stat.dated_ns
         return EntryInfo(stat.kind, stat.size, time_ns, stat.mode, stat.target, stat.replication)

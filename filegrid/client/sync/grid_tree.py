@@ -18,7 +18,13 @@ from filegrid.client.sync.file_tree import FileTree, FolderPair, LinkOutcome, Li
 from filegrid.client.sync.grid_entry import GridEntry, compare_with_local
 from filegrid.client.sync.hard_links import KEY, first_of, mark, with_mark
 from filegrid.client.sync.local_folder import LocalEntry
-from filegrid.client.transfer_report import TransferReport, Usage, differs, transfer_file, usage
+from filegrid.client.transfer_report import (
+    TransferReport,
+    Usage,
+    different_content_error,
+    transfer_file,
+    usage,
+)
 from filegrid.errors import (
     AlreadyExists,
     GridError,
@@ -150,7 +156,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
 
     def hard_link_key(self, entry: GridEntry) -> Hashable | None:
         first = first_of(entry.stat)
-        return None if first is None else (first, entry.stat.digest, entry.looks)
+        return None if first is None else (first, entry.stat.digest, entry.entry_info)
 
     async def usage(self) -> Usage:
         paths = [self.root] if self._named is None else self._named
@@ -243,7 +249,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
     async def _write_link(self, pair: _Pair, sent: Callable[[_Pair], None]) -> None:
         assert pair.source_info is not None
         path = self.location_of(pair)
-        self._links_leading_out += _leads_out(path, pair.source_info.target, self.root)
+        self._links_leading_out += _points_outside(path, pair.source_info.target, self.root)
         writer = self._client.file_writer(
             path,
             replication=self._rules.replication,
@@ -314,7 +320,7 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 await self.set_attributes(pair)
                 return LinkOutcome.ALREADY
             if not self._rules.overwrite:
-                raise differs(path)
+                raise different_content_error(path)
         await self.back_up(pair)
         await self._client.copy(
             stored.path,
@@ -353,29 +359,29 @@ class GridTree(FileTree[GridEntry, LocalEntry]):
                 visible.append(entry)
         return visible
 
-    def _attributes(self, looks: EntryInfo) -> Attributes | None:
+    def _attributes(self, entry_info: EntryInfo) -> Attributes | None:
         if not self._keeps_attributes:
             return None
-        link = os.fsencode(looks.target)
-        return Attributes(mode=looks.mode, modified_ns=looks.modified_ns, link=link)
+        link = os.fsencode(entry_info.target)
+        return Attributes(mode=entry_info.mode, modified_ns=entry_info.modified_ns, link=link)
 
-    async def _update(self, old: Stat, looks: EntryInfo) -> None:
+    async def _update(self, old: Stat, entry_info: EntryInfo) -> None:
         if self._keeps_attributes:
             metadata = with_mark(old.metadata, self._marks.get(old.path, ""))
             await self._client.set_attributes(
-                old, mode=looks.mode, modified_ns=looks.modified_ns, metadata=metadata
+                old, mode=entry_info.mode, modified_ns=entry_info.modified_ns, metadata=metadata
             )
 
-    async def _update_folder(self, old: Stat, looks: EntryInfo) -> None:
+    async def _update_folder(self, old: Stat, entry_info: EntryInfo) -> None:
         with suppress(NotPermitted):  # permission to add files is enough to upload into it
-            await self._update(old, looks)
+            await self._update(old, entry_info)
 
 
 def _same_content(stat: Stat, other: Stat) -> bool:
     return (stat.kind, stat.size, stat.digest) == (other.kind, other.size, other.digest)
 
 
-def _leads_out(path: str, target: str, root: str) -> bool:
+def _points_outside(path: str, target: str, root: str) -> bool:
     """Return whether a link at `path` points outside `root`."""
     resolved = posixpath.normpath(posixpath.join(posixpath.dirname(path), target))
     return target.startswith("/") or not f"{resolved}/".startswith(f"{root.rstrip('/')}/")

@@ -53,7 +53,7 @@ class LocalEntry(NamedTuple):
         return self.info.st_dev, self.info.st_ino
 
     @property
-    def looks(self) -> EntryInfo:
+    def entry_info(self) -> EntryInfo:
         """The entry's metadata, as the grid would store it."""
         info = self.info
         time_ns = info.st_mtime_ns if -MAX_NS <= info.st_mtime_ns < MAX_NS else None

@@ -113,9 +113,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 for entry in (await self._run(self._scan, path, inner)).entries:
                     if entry.is_folder:
                         folders.append((entry.path, f"{inner}{entry.name}/"))
-                    elif entry.looks.kind != "other":
+                    elif entry.entry_info.kind != "other":
                         total.files += 1
-                        total.bytes += entry.looks.size
+                        total.bytes += entry.entry_info.size
         return total
 
     def _scan(self, path: Path, inner: str) -> LocalListing:
@@ -157,7 +157,7 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
 
     async def make_folder(self, pair: _Pair) -> bool:
         assert pair.source is not None
-        path, source, old = _path(pair), pair.source.looks, pair.target_info
+        path, source, old = _path(pair), pair.source.entry_info, pair.target_info
         is_new = old is None or old.kind != "folder"
         is_locked = old is not None and (old.mode or 0) & OWNER_BITS != OWNER_BITS
         if is_new or is_locked:
@@ -240,9 +240,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         arrived(pair)
 
     async def set_attributes(self, pair: _Pair) -> None:
-        looks = pair.source_info
-        assert looks is not None
-        await self._apply([AttributeUpdate(_path(pair), looks.mode, looks.modified_ns)])
+        entry_info = pair.source_info
+        assert entry_info is not None
+        await self._apply([AttributeUpdate(_path(pair), entry_info.mode, entry_info.modified_ns)])
 
     async def remove(self, pair: _Pair) -> None:
         await self._run(remove, _path(pair), pair.inner, self._rules.excludes)

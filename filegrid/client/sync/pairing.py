@@ -51,17 +51,17 @@ def pair_of(folder: FolderPair, source: S | None, target: T | None) -> Pair[S, T
     """Pair two entries, of which at least one is given."""
     entry = source or target
     assert entry is not None
-    source_info = None if source is None else source.looks
-    target_info = None if target is None else target.looks
+    source_info = None if source is None else source.entry_info
+    target_info = None if target is None else target.entry_info
     return Pair(folder, entry.name, source, target, source_info, target_info)
 
 
 def as_stored(pair: Pair[S, T], file_system: FileSystem) -> Pair[S, T]:
     """Round the source's time as the target's file system would."""
-    looks = pair.source_info
-    if looks is None:
+    entry_info = pair.source_info
+    if entry_info is None:
         return pair
-    stored = looks._replace(modified_ns=file_system.kept(looks.modified_ns))
+    stored = entry_info._replace(modified_ns=file_system.kept(entry_info.modified_ns))
     return replace(pair, source_info=stored)
 
 

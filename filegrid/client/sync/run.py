@@ -11,7 +11,7 @@ from filegrid.client import FileClient
 from filegrid.client.sync.backups import GridBackups, LocalBackups
 from filegrid.client.sync.decision import TransferOptions
 from filegrid.client.sync.downloads import receive
-from filegrid.client.sync.exclude import Excludes, exactly
+from filegrid.client.sync.exclude import Excludes, literal_pattern
 from filegrid.client.sync.file_tree import Backups
 from filegrid.client.sync.transfer import Synced
 from filegrid.client.sync.uploads import send
@@ -54,7 +54,7 @@ async def sync(
     patterns = [exclude] if isinstance(exclude, str) else [*exclude]
     backups = None if backup_dir is None else await _backups(client, backup_dir, target)
     if backups is not None and backups.inner:
-        patterns.append(exactly(backups.inner))
+        patterns.append(literal_pattern(backups.inner))
     rules = TransferOptions(
         overwrite=True,
         updates_attributes=True,

@@ -32,7 +32,7 @@ from filegrid.client.transfer_report import (
     FOLDERS_IN_FLIGHT,
     TransferReport,
     counting,
-    differs,
+    different_content_error,
     transfer_file,
     visit_all,
 )
@@ -129,7 +129,7 @@ class Transfer(Generic[S, T]):
             target would be deleted.
         """
         root = await self._source.read_root()
-        return await self.fill(is_new=await self._target.make_root(root.looks))
+        return await self.fill(is_new=await self._target.make_root(root.entry_info))
 
     async def fill(self, *, is_new: bool = False) -> Synced:
         """Transfer the source's entries into the target's root, which is left as it is.
@@ -178,32 +178,32 @@ class Transfer(Generic[S, T]):
     async def _visit(self, folder: FolderPair, below: list[FolderPair]) -> None:
         try:
             async for pairs in self._pairs(folder):
-                await self._take(pairs, below)
+                await self._process_pairs(pairs, below)
         except Unavailable:
             raise
         except GridError as error:  # for example, the folder was removed concurrently
             self._report.failed(error)
 
-    async def _take(self, pairs: Sequence[Pair[S, T]], below: list[FolderPair]) -> None:
+    async def _process_pairs(self, pairs: Sequence[Pair[S, T]], below: list[FolderPair]) -> None:
         folders: list[Pair[S, T]] = []
         files: list[Pair[S, T]] = []
         for pair in pairs:
-            source, looks = pair.source, pair.source_info
-            if source is None or looks is None:
+            source, entry_info = pair.source, pair.source_info
+            if source is None or entry_info is None:
                 if self._rules.delete and not self._holds_backups(pair):
                     self._extras.append(pair)
                 continue
             if pair.inner.partition("/")[0] not in SYSTEM_NAMES:
                 self._is_empty = False
-            if looks.kind == "folder":
+            if entry_info.kind == "folder":
                 folders.append(pair)
-            elif looks.kind == "other":
+            elif entry_info.kind == "other":
                 what = "skipped a socket, pipe or device"
                 self._report.leave_out(GridError(what, source.location))
             elif self._rules.update and is_newer(pair.target_info, pair.source_info):
                 self._skip(pair)
             else:
-                self._report.expected(looks.size)
+                self._report.expected(entry_info.size)
                 key = self._source.hard_link_key(source) if self._target.keeps_hard_links else None
                 (files if key is None else self._hard_links.setdefault(key, [])).append(pair)
         if folders:
@@ -269,7 +269,7 @@ class Transfer(Generic[S, T]):
             elif step is SyncAction.CLEAR and self._rules.delete:
                 self._blocked.append(pair)
             elif step is SyncAction.CLEAR:
-                self._refuse(
+                self._fail_file(
                     IsAFolder(
                         "cannot replace a folder with a file or link",
                         self._target.location_of(pair),
@@ -277,7 +277,7 @@ class Transfer(Generic[S, T]):
                     )
                 )
             else:
-                self._refuse(differs(self._target.location_of(pair)))
+                self._fail_file(different_content_error(self._target.location_of(pair)))
         await self._send(send)
         for batch in read_groups(compare, lambda pair: pair.size):
             await self._send(await self._changed(batch))
@@ -287,24 +287,24 @@ class Transfer(Generic[S, T]):
         changed = []
         for pair, is_same in zip(pairs, await self._target.compare(pairs), strict=True):
             if isinstance(is_same, GridError):
-                self._refuse(is_same)
+                self._fail_file(is_same)
             elif is_same:
                 await self._keep(pair)
             elif self._rules.overwrite:
                 changed.append(pair)
             else:
-                self._refuse(differs(self._target.location_of(pair)))
+                self._fail_file(different_content_error(self._target.location_of(pair)))
         return changed
 
     async def _keep(self, pair: Pair[S, T]) -> None:
         self._target.note_unchanged(pair)
-        if self._kept(pair) or self._rules.dry_run:
+        if self._count_unchanged(pair) or self._rules.dry_run:
             self._report.ended()
         else:
             update = partial(self._target.set_attributes, pair)
             await self._files.add(transfer_file(update, self._report))
 
-    def _kept(self, pair: Pair[S, T]) -> bool:
+    def _count_unchanged(self, pair: Pair[S, T]) -> bool:
         """Count an unchanged file, and return whether its attributes are up to date too."""
         self.done.unchanged += 1
         self._report.kept(pair.size)
@@ -390,7 +390,7 @@ class Transfer(Generic[S, T]):
             if outcome is LinkOutcome.NOW:
                 self._sent(pair)
             else:
-                self._kept(pair)
+                self._count_unchanged(pair)
             self._report.ended()
 
         async with self._new_window() as window:
@@ -461,7 +461,7 @@ class Transfer(Generic[S, T]):
         """Return `top` and everything that deleting it would remove from the target."""
         found = [top]
         for pair in found:  # grows as folders are listed
-            if pair.target is not None and pair.target.looks.kind == "folder":
+            if pair.target is not None and pair.target.entry_info.kind == "folder":
                 folder = FolderPair("", pair.target.location, f"{pair.inner}/", is_new=False)
                 async for page in self._target.list_target(folder, None):
                     found += [pair_of(folder, None, entry) for entry in page.entries]
@@ -478,7 +478,7 @@ class Transfer(Generic[S, T]):
         except GridError as error:
             self._report.failed(error)
 
-    def _refuse(self, error: GridError) -> None:
+    def _fail_file(self, error: GridError) -> None:
         """Report the failure of a file that is already included in the progress total, and count it
         as ended.
         """

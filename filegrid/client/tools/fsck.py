@@ -150,7 +150,7 @@ class Summary:
 
 
 @dataclass(frozen=True, slots=True)
-class _Member:
+class _GroupChunk:
     """A chunk that is to be verified."""
 
     stat: Stat
@@ -161,16 +161,16 @@ class _Member:
 class _Group:
     """Chunks that are verified together."""
 
-    members: list[_Member] = field(default_factory=list)
+    members: list[_GroupChunk] = field(default_factory=list)
     size: int = 0
 
-    def has_room(self, placed: LocatedChunk) -> bool:
+    def can_add(self, placed: LocatedChunk) -> bool:
         if not self.members:
             return True
         size = self.size + placed.chunk.length
         return len(self.members) < INSPECT_BATCH_CHUNKS and size <= INSPECT_BATCH_BYTES
 
-    def add(self, member: _Member) -> None:
+    def add(self, member: _GroupChunk) -> None:
         self.members.append(member)
         self.size += member.placed.chunk.length
 
@@ -269,7 +269,9 @@ class Fsck:
             replicas=replicas,
             waiting_seconds=deficit.waiting_ms / 1000,
         )
-        self._report(replace(finding, trouble=_trouble(replicas, incomplete) or finding.trouble))
+        self._report(
+            replace(finding, trouble=_worst_problem(replicas, incomplete) or finding.trouble)
+        )
 
     async def _gather(self, stat: Stat, reading: Window) -> None:
         """Add a file's chunks to groups, and start verifying each group that is full."""
@@ -292,9 +294,9 @@ class Fsck:
         async for placed in manifest.all_stored():
             if placed.chunk.id in before:
                 continue
-            while not self._group.has_room(placed):  # other files fill the group too
+            while not self._group.can_add(placed):  # other files fill the group too
                 await self._close_group(reading)
-            self._group.add(_Member(stat, placed))
+            self._group.add(_GroupChunk(stat, placed))
             known.add(placed.chunk.id)
 
     async def _close_group(self, reading: Window) -> None:
@@ -312,17 +314,17 @@ class Fsck:
         for member, checked in zip(members, found, strict=True):
             self._judge(member, checked)
 
-    async def _renewed(self, member: _Member) -> _Member | None:
+    async def _renewed(self, member: _GroupChunk) -> _GroupChunk | None:
         """Return the chunk with a new access ticket, or None if its file no longer contains it."""
         with suppress(ContentCollected):
             manifest = Manifest(self._context.session, member.stat, takes_data=True)
             placed = await manifest.placed(member.placed.index)
             for one in placed.parts or [placed]:
                 if one.chunk == member.placed.chunk:
-                    return _Member(member.stat, one)
+                    return _GroupChunk(member.stat, one)
         return None
 
-    def _judge(self, member: _Member, checked: Sequence[ReplicaStatus]) -> None:
+    def _judge(self, member: _GroupChunk, checked: Sequence[ReplicaStatus]) -> None:
         stat, placed = member.stat, member.placed
         self.summary.chunks += 1
         self.summary.replicas += sum(one.state in _READ for one in checked)
@@ -331,7 +333,7 @@ class Fsck:
                 reason = IntegrityError("fsck found it corrupt", placed.chunk.id.hex())
                 self._context.complain(placed.chunk.id, replica.server, reason)
         good = sum(one.state == head_pb2.REPLICA_STATE_GOOD for one in checked)
-        trouble = _trouble(checked, placed.incomplete)
+        trouble = _worst_problem(checked, placed.incomplete)
         if trouble is None and good < stat.replication:
             trouble = ChunkProblem.UNDER_REPLICATED
         if trouble is not None:
@@ -438,7 +440,7 @@ async def _ask(
                 request,
                 chunk_pb2.Inspection,
                 timeout_seconds=(
-                    INSPECT_SECONDS if verify else client.context.at_most(LOCATE_SECONDS)
+                    INSPECT_SECONDS if verify else client.context.cap_timeout(LOCATE_SECONDS)
                 ),
             )
         except Busy as error:
@@ -474,7 +476,7 @@ def _checked(
     )
 
 
-def _trouble(replicas: Sequence[ReplicaStatus], incomplete: bool) -> ChunkProblem | None:
+def _worst_problem(replicas: Sequence[ReplicaStatus], incomplete: bool) -> ChunkProblem | None:
     """Return the worst problem that does not depend on the replica count, or None."""
     states = {one.state for one in replicas}
     if head_pb2.REPLICA_STATE_CORRUPT in states:

@@ -126,10 +126,10 @@ async def plan_append(context: ClientContext, content: Content, *, takes_parts: 
         ends = extent_ends([part.start for part in parts], kept)
         found: dict[int, bytes] = {}
 
-        async def look(part: LocatedChunk, end: int) -> None:
+        async def fetch_digests(part: LocatedChunk, end: int) -> None:
             found[part.start] = await _block_digests(context, content, whole, part, end)
 
-        await gather(look(part, end) for part, end in zip(parts, ends, strict=True))
+        await gather(fetch_digests(part, end) for part, end in zip(parts, ends, strict=True))
         blocks = b"".join(found[part.start] for part in parts)
         before = [OriginPart(start=part.start, chunk_id=part.chunk.id) for part in parts]
     return AppendBase(

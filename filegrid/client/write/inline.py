@@ -74,6 +74,6 @@ def _record_refusal(
     """Remember why the heads declined inline data, because they would decline the next file too."""
     now = context.runtime.clock.seconds()
     if isinstance(outcome, NotInline):
-        session.refused_inline(request.path, request.replication, now)
+        session.record_inline_refusal(request.path, request.replication, now)
     elif isinstance(outcome, Busy):
         session.pause_inline(now)

@@ -95,7 +95,7 @@ class Pipeline:
                 request,
                 partial(self._read, payload),
                 self._reached,
-                self._context.at_most,
+                self._context.cap_timeout,
             )
         except Cancelled:
             raise
