@@ -189,7 +189,7 @@ class Connection(Protocol):
         the connection or exceeded the idle timeout.
         """
         try:
-            if not self._parser.is_within:
+            if not self._parser.has_partial_request:
                 await self.arrival(IDLE_SECONDS)
         except (TimeoutError, HttpError):
             return None

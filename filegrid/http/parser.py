@@ -81,7 +81,7 @@ class Parser:
         self._state: Callable[[], Event | None] = self._head
 
     @property
-    def is_within(self) -> bool:
+    def has_partial_request(self) -> bool:
         """Whether an incomplete request has been received."""
         return self._state != self._head or bool(self._text or self._held)
 

@@ -112,7 +112,7 @@ class AttributeCache:
         self._forget(path, below=below)
         self._keep(path, stat)
 
-    def making(self, path: str) -> None:
+    def expect_empty_folder(self, path: str) -> None:
         """Mark a folder that is about to be created as empty.
 
         Creating files in it, as when unpacking an archive, then needs no lookup per name. Call this
@@ -154,7 +154,7 @@ class AttributeCache:
         self._complete.clear()
         self._unsure.clear()
 
-    def touched(self, path: str, at_ns: int) -> None:
+    def record_folder_change(self, path: str, at_ns: int) -> None:
         """Record that an entry was added to or removed from the parent folder of `path` at the time
         `at_ns`.
         """
@@ -203,7 +203,7 @@ class AttributeCache:
     def _apply(self, change: Change) -> None:
         if change.kind in _NEW_NAMES:
             for path in filter(None, (change.path, change.source)):
-                self.touched(path, round(change.at * NANOSECONDS))
+                self.record_folder_change(path, round(change.at * NANOSECONDS))
         known = self._stats.peek(change.path)
         is_known = known is not None and (
             known.version == change.version

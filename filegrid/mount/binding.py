@@ -150,7 +150,7 @@ class Operations:
     # Lookups
 
     def getattr(self, path: str | None, info: Any = None) -> dict[str, int]:
-        self.kernel.asks(path or "")
+        self.kernel.is_own_request(path or "")
         return self._attributes(self._run(path, lambda: self._tree.stat(path or "")), path or "")
 
     def readlink(self, path: str) -> str:
@@ -279,7 +279,7 @@ class Operations:
         raise _os_error(errno.EPERM, path)  # as on file systems without hard links
 
     def unlink(self, path: str) -> int:
-        if self.kernel.asks():
+        if self.kernel.is_own_request():
             return 0  # a cache invalidation of a file that is closed by now
         self._run(path, lambda: self._tree.remove(path))
         return 0
@@ -288,7 +288,7 @@ class Operations:
         return self.unlink(path)
 
     def rename(self, path: str, target: str, flags: int) -> int:
-        if self.kernel.asks():
+        if self.kernel.is_own_request():
             self._run(path, lambda: self._tree.hide_replaced(path, target))
             return 0
         if flags & ~_NO_REPLACE:

@@ -63,7 +63,7 @@ class PendingRemovals:
         for one in self._waiting.pop(path, ()):
             one.callback(None)
 
-    async def settled(self, path: str, *, below: bool = False) -> None:
+    async def wait_for_removal(self, path: str, *, below: bool = False) -> None:
         """Wait for the pending removal of `path`, if any. With `below`, also wait for those of the
         paths below it.
         """
@@ -76,7 +76,7 @@ class PendingRemovals:
 
     async def finish(self) -> None:
         """Wait for all pending removals."""
-        await self.settled("/", below=True)
+        await self.wait_for_removal("/", below=True)
         await self._tasks.finish()
 
     def _begin(self, path: str) -> None:

@@ -66,7 +66,7 @@ class KernelCache:
         with self._serving:
             self._fuse = None
 
-    def asks(self, path: str = "") -> bool:
+    def is_own_request(self, path: str = "") -> bool:
         """Return whether the current FUSE request comes from the invalidation thread."""
         is_ours = bool(self._thread) and mfusepy.fuse_get_context()[2] == self._thread
         if is_ours and path.endswith(f"/{PROBE_NAME}"):

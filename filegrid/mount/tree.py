@@ -78,7 +78,7 @@ class MountTree:
         """
         place = self._grid_path(path)
         if place not in self._files:
-            await self._removals.settled(place)
+            await self._removals.wait_for_removal(place)
         if place in self._files:
             return self._files[place].stat
         stat = await self._attributes.find(place)
@@ -106,7 +106,7 @@ class MountTree:
         :returns: the file, and whether the kernel's cached pages of it are still valid.
         """
         place = self._grid_path(path)
-        await self._removals.settled(place)
+        await self._removals.wait_for_removal(place)
         file = self._files.get(place)
         if file is None:
             try:
@@ -139,7 +139,7 @@ class MountTree:
         :raises AlreadyExists: if neither option is set and the grid has the path: open it instead.
         """
         place = self._grid_path(path)
-        await self._removals.settled(place)
+        await self._removals.wait_for_removal(place)
         if not (is_exclusive or truncate or place in self._files):
             self._attributes.drop(place)  # a cached "not found" lags behind other clients
             if await self._attributes.find(place) is not None:
@@ -200,8 +200,8 @@ class MountTree:
 
     async def make_folder(self, path: str, mode: int) -> None:
         place = self._grid_path(path)
-        await self._removals.settled(place)
-        self._attributes.making(place)
+        await self._removals.wait_for_removal(place)
+        self._attributes.expect_empty_folder(place)
         try:
             stat = await self._client.mkdir(place, attributes=Attributes(mode=mode & 0o777))
         except BaseException:
@@ -211,13 +211,13 @@ class MountTree:
 
     async def make_link(self, path: str, target: str) -> None:
         place = self._grid_path(path)
-        await self._removals.settled(place)
+        await self._removals.wait_for_removal(place)
         self._record(place, await self._client.symlink(target, place))
 
     async def remove(self, path: str) -> None:
         """Remove a file or an empty folder."""
         place = self._grid_path(path)
-        await self._removals.settled(place, below=True)
+        await self._removals.wait_for_removal(place, below=True)
         file = self._files.get(place)
         if file is not None and file.is_removed:
             return  # a hidden file, which is about to be closed
@@ -237,8 +237,8 @@ class MountTree:
         is_leaving = replace and self._removals.is_replaced(goal)
         try:
             if not is_leaving:
-                await self._removals.settled(goal)
-            await self._removals.settled(place, below=True)
+                await self._removals.wait_for_removal(goal)
+            await self._removals.wait_for_removal(place, below=True)
             for one in self._open_in(place):  # the grid can only rename published files
                 await self._files[one].publish()
             stat = await self._client.rename(place, goal, overwrite=replace)
@@ -273,7 +273,7 @@ class MountTree:
     ) -> None:
         """Set the mode or the modification time of a file or folder."""
         place = self._grid_path(path)
-        await self._removals.settled(place)
+        await self._removals.wait_for_removal(place)
         wanted = Attributes(mode=mode, modified_ns=modified_ns, changed_ns=self._now_ns())
         file = self._files.get(place)
         if file is not None and (file.is_removed or await file.add_attributes(wanted)):
@@ -297,7 +297,7 @@ class MountTree:
         """Wait until the pending removals of open files in a folder have reached the grid. This
         implements fsync(2) on a folder.
         """
-        await self._removals.settled(self._grid_path(path), below=True)
+        await self._removals.wait_for_removal(self._grid_path(path), below=True)
 
     # Helpers
 
@@ -349,7 +349,7 @@ class MountTree:
     def _record(self, place: str, stat: Stat | None, *, below: bool = False) -> None:
         """Update the cache after this mount has created, moved or removed an entry."""
         self._attributes.changed(place, stat, below=below)
-        self._attributes.touched(place, self._now_ns())
+        self._attributes.record_folder_change(place, self._now_ns())
 
     def _now_ns(self) -> int:
         return round(self._client.runtime.wall_seconds() * NANOSECONDS)

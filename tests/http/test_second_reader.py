@@ -50,7 +50,7 @@ def ours(stream: bytes) -> Seen | None:
                 seen[-1] = (seen[-1][0], seen[-1][1] + event)
     except HttpError:
         return None
-    return None if parser.is_within else seen
+    return None if parser.has_partial_request else seen
 
 
 def theirs(stream: bytes) -> Seen | None:

@@ -21,7 +21,7 @@ class NotThere(TreeCase):
         runner = MagicMock()
         runner.run = lambda work: self.run_(work())
         kernel = MagicMock()
-        kernel.asks.return_value = False
+        kernel.is_own_request.return_value = False
         self.operations = Operations(self.tree, runner, kernel, lambda: None)
         self.put("/f", b"123")
 

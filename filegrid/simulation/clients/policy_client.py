@@ -236,7 +236,7 @@ class PolicyClient(Actor):
     ) -> TrashEntryModel | None:
         """Restore a trash entry and return its model, or None if it was not restored."""
         model = self._current_model()
-        entry_model = model.entry_model(one)
+        entry_model = model.find_trash_entry(one)
         what = f"restore {one.id} to {target}"
         restoring = self.client.restore(one.id, target)
         try:
@@ -261,7 +261,7 @@ class PolicyClient(Actor):
         listed = await self._check_trash(model)
         if listed:
             one = self._random.choice(listed)
-            entry_model = model.entry_model(one)
+            entry_model = model.find_trash_entry(one)
             emptying = self._operator.empty_trash(one.id)
             if await self._try_change(f"empty {one.id} {one.path}", emptying):
                 entry_model.kept_until = 0.0
@@ -355,7 +355,7 @@ class PolicyClient(Actor):
         listed = await self._ask("list the trash", self._list_trash(model.path))
         if listed is None:
             return None
-        there = [model.entry_model(one) for one in listed]
+        there = [model.find_trash_entry(one) for one in listed]
         left = [one for one in model.trash if one not in there]
         lost = [one.path for one in left if self._world.seconds < one.kept_until]
         if lost:

@@ -45,7 +45,7 @@ class FolderModel:
     folders: set[str] = field(default_factory=set)
     trash: list[TrashEntryModel] = field(default_factory=list)
 
-    def thrown(self, listed: Trashed) -> TrashEntryModel:
+    def find_trash_entry(self, listed: Trashed) -> TrashEntryModel:
         """Return the model of a listed trash entry. The match is always unique.
 
         :raises InvariantViolation: if the client never trashed such an entry.

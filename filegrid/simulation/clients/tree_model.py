@@ -32,7 +32,7 @@ class TreeModel(Generic[V]):
     def __init__(self, nodes: Iterable[tuple[PathComponents, V | None]] = (((), None),)) -> None:
         self.nodes = dict(nodes)
 
-    def throw_away(self, path: PathComponents) -> None:
+    def remove_subtree(self, path: PathComponents) -> None:
         """Remove a path and all its descendants."""
         for one in self.below(path):
             del self.nodes[one]
@@ -57,7 +57,7 @@ class TreeModel(Generic[V]):
                 raise IsAFolder("")
             if not replace:
                 raise AlreadyExists("")
-            self.throw_away(path)
+            self.remove_subtree(path)
         self.nodes[path] = content
 
     def copy(self, source: PathComponents, target: PathComponents, replace: bool) -> None:
@@ -67,7 +67,7 @@ class TreeModel(Generic[V]):
         self.need(path)
         if len(self.below(path)) > 1 and not recursive:
             raise FolderNotEmpty("")
-        self.throw_away(path)
+        self.remove_subtree(path)
 
     def rename(self, source: PathComponents, target: PathComponents, replace: bool) -> None:
         self.need(source)
@@ -86,7 +86,7 @@ class TreeModel(Generic[V]):
                 raise NotAFolder("")
             if len(self.below(target)) > 1:
                 raise FolderNotEmpty("")
-            self.throw_away(target)
+            self.remove_subtree(target)
         for one in self.below(source):
             self.nodes[target + one[len(source) :]] = self.nodes.pop(one)
 

@@ -58,9 +58,9 @@ class Model(TreeModel[tuple[Chunk, ...]]):
         super().__init__()
         self.trash: list[tuple[int, list[tuple[Chunk, ...]]]] = []
 
-    def throw_away(self, path: PathComponents) -> None:
+    def remove_subtree(self, path: PathComponents) -> None:
         self.trash.append((self.due_ms, self.files(path)))
-        super().throw_away(path)
+        super().remove_subtree(path)
 
     def files(self, path: PathComponents = ()) -> list[tuple[Chunk, ...]]:
         contents = [self.nodes[one] for one in self.below(path)]
