@@ -27,7 +27,8 @@ class TransferOptions:
     """The options of one transfer.
 
     :ivar overwrite: whether to replace files that differ.
-    :ivar dresses: whether existing entries get the permissions and times of their source.
+    :ivar updates_attributes: whether existing entries get the permissions and times of their
+        source.
     :ivar exact: whether to replace an entry that has the same name but a different kind.
     :ivar delete: whether to remove entries that the source lacks, including folders that are in the
         way.

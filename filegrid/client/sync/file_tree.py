@@ -59,8 +59,8 @@ class FolderPair(NamedTuple):
 class Pair(Generic[S, T]):
     """The source and target entries that have the same name. Either may be missing.
 
-    :ivar source_looks: the source's metadata, as the target would store it.
-    :ivar target_looks: the target's metadata, or None if the entry is missing or has been removed.
+    :ivar source_info: the source's metadata, as the target would store it.
+    :ivar target_info: the target's metadata, or None if the entry is missing or has been removed.
     """
 
     folder: FolderPair

@@ -99,7 +99,7 @@ class PayloadTests(SynchronousTestCase):
         for payload in payloads:
             self.assertEqual(len(payload.read(1, 4 * SPOOL_BYTES)), 3 * SPOOL_BYTES - 1)
             payload.release()
-        self.assertTrue(spool.lend(0, 3 * SPOOL_BYTES))
+        self.assertTrue(spool.reserve_memory(0, 3 * SPOOL_BYTES))
 
     def test_many_short(self) -> None:
         """Small payloads spill to disk once the memory budget is used up."""
