@@ -123,6 +123,9 @@ class LeaderWorkers:
             # Purging millions of trashed files takes minutes, and must not delay the jobs below.
             Periodic(Tasks("expiring sessions and trash", ends), expiry.turn),
             Periodic(
-                term.tasks, term.other_heads.reconcile_voters, term.upgrade.turn, self.tickets.turn
+                term.tasks,
+                term.other_heads.reconcile_voters,
+                term.upgrade.raise_level,
+                self.tickets.turn,
             ),
         ]

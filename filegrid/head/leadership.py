@@ -48,7 +48,7 @@ class Leadership:
     # Starting and ending the term.
 
     def begin(self) -> None:
-        self._log.grown = self.term.replicator.tell
+        self._log.grown = self.term.replicator.replicate
         self._log.followed = self.term.replicator.followed
         self.term.other_heads.replicate_to_all()
         self.term.tasks.begin(self._begin())
@@ -112,7 +112,7 @@ class Leadership:
 
     def log_moved(self) -> None:
         """Recompute the commit index after the durable log or the set of voters has changed."""
-        self.term.replicator.count()
+        self.term.replicator.advance_commit()
 
     async def serve(self, name: str, caller: Caller, request: Message) -> Message:
         """Handle a request as the leader. A read fails if the lease ends meanwhile (R5)."""

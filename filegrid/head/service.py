@@ -383,7 +383,7 @@ class Head:
 
     @answers(HEADS, ElectionMessage)
     async def _elect(self, caller: Caller, request: ElectionMessage) -> frame_pb2.Done:
-        self._rollback.hear_message(caller.link, request)
+        self._rollback.record_epoch(caller.link, request)
         return await self._election.receive(caller, request)
 
     @answers(HEADS, replication.HearServers)
@@ -465,7 +465,7 @@ class Head:
     def _housekeep(self) -> None:
         self._backups.expire()
         self._disk_space.turn()
-        self._preallocator.turn()
+        self._preallocator.tick()
         self._revocation_enforcer.refresh()
         self._addresses.tick()
         self._standby.claim()

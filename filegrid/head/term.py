@@ -68,5 +68,5 @@ class Term:
     def has_space_for_inline(self) -> bool:
         """Return whether the heads' disks and the log have enough free space for inline data."""
         head = self._head
-        others_have_space = self.replicator.others_have_room
+        others_have_space = self.replicator.others_have_space
         return head.disk_space.has_ample_space and others_have_space and not head.log.is_filling

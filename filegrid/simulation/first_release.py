@@ -73,7 +73,7 @@ class _NoUpgrade(RollingUpgrade):
         if _is_later(command):
             raise UnknownRequest("this release does not support the request")
 
-    async def turn(self) -> None:
+    async def raise_level(self) -> None:
         pass
 
 

@@ -523,7 +523,7 @@ def _unknown_applied(patch: Patch) -> None:
 def _written_too_early(patch: Patch) -> None:
     """Let the leader use new features without waiting for the other heads to support them."""
     _unknown_applied(patch)
-    patch(RollingUpgrade, "behind", lambda upgrade, level: {})
+    patch(RollingUpgrade, "blocking_heads", lambda upgrade, level: {})
 
 
 def _ids_given_twice(patch: Patch) -> None:

@@ -114,7 +114,7 @@ class EnrollmentHandlers:
         """Redeem an invitation. Only one machine can do so, but that machine may retry."""
         public, invitation = from_point(request.public_key), bytes.fromhex(caller.peer.name)
         welcome = wire.Welcome(invitation=invitation, public_key=request.public_key)
-        if (expected := self._namespace.expected(invitation)) is not None:
+        if (expected := self._namespace.invitation(invitation)) is not None:
             welcome.role, welcome.name = expected.role, expected.name
         await self._change(caller, journal.Command(join=welcome))
         expected = self._require_invitation(invitation)
@@ -139,7 +139,7 @@ class EnrollmentHandlers:
         )
 
     def _require_invitation(self, invitation: bytes) -> InvitationRow:
-        expected = self._namespace.expected(invitation)
+        expected = self._namespace.invitation(invitation)
         if expected is None:
             raise unknown_invitation()
         return expected

@@ -11,7 +11,7 @@ from twisted.logger import Logger
 
 from filegrid.auth.tickets import SECRET_BYTES, TicketKeyring
 from filegrid.errors import Busy, GridError, UnsupportedVersion
-from filegrid.head.state.tickets import TO_END
+from filegrid.head.state.tickets import EXPIRE_ALL
 from filegrid.head.state.view import NamespaceView
 from filegrid.head.worker import Worker
 from filegrid.levels import RELEASES, Level, release_of, supported_level
@@ -110,7 +110,7 @@ class TicketIssuer(Worker):
             return
         self._cached_keys = None  # many commands can invalidate all tickets
         keys, begun_ms = self._load_keys()
-        is_over = begun_ms == TO_END or self._log_time_ms() - begun_ms >= self._period_ms
+        is_over = begun_ms == EXPIRE_ALL or self._log_time_ms() - begun_ms >= self._period_ms
         if keys and not is_over:
             return
         self._distributing_first_secret |= not keys

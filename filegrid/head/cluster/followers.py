@@ -75,12 +75,12 @@ class Followers:
         """Replicate the log to all voters and to every other reachable head."""
         linked = {member for member, _ in self._election.linked()}
         self._election.admit(linked)
-        self._replicator.serve(linked | self._log.voters)
+        self._replicator.set_followers(linked | self._log.voters)
 
     @property
     def lack_space(self) -> bool:
         """Whether too few voters have the free disk space to create more files."""
-        return self._replicator.lacks_room(self._disk_space.is_short)
+        return self._replicator.quorum_lacks_space(self._disk_space.is_short)
 
     # Voter changes.
 
@@ -264,7 +264,7 @@ class Followers:
 
     def warnings(self) -> Iterator[str]:
         """Yield the status warnings about the other heads."""
-        unable = self._upgrade.unable()
+        unable = self._upgrade.outdated_heads()
         explained = self._removed() | unable.keys()
         for member, _ in self._election.linked():
             if member not in self._log.voters and member.name not in explained:

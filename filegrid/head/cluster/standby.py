@@ -70,7 +70,7 @@ class Standby:
     @answers(HEADS, wire.AppendEntries)
     async def append_entries(self, caller: Caller, request: wire.AppendEntries) -> wire.Appended:
         sender = peer_member(caller.link)
-        self._rollback.hear(
+        self._rollback.record_progress(
             caller.link, DiskProgress(log_index=request.held_index, epoch=request.epoch)
         )
         # Losing the link cancels its calls, but a write in progress must complete.

@@ -38,7 +38,7 @@ class EntryCache:
         start = index - self._entries[0].index
         return self._entries[start : start + limit]
 
-    def take_back(self, index: int) -> None:
+    def truncate_from(self, index: int) -> None:
         """Remove the log entry `index` and all later ones from the cache."""
         while self._entries and self._entries[-1].index >= index:
             self._entries.pop()

@@ -219,19 +219,21 @@ class HeadLog:
         finally:
             self._writing.release()
 
-    async def follow(self, request: wire.AppendEntries, obeys: Callable[[], bool]) -> wire.Appended:
+    async def follow(
+        self, request: wire.AppendEntries, is_from_leader: Callable[[], bool]
+    ) -> wire.Appended:
         """Handle an AppendEntries request as a follower.
 
-        :param obeys: returns whether the sender is still the accepted leader. It is checked before
-            any change, because this head may have become leader while reading. It is checked again
-            after the sync: a vote cast meanwhile was based on the log without these entries, so
-            acknowledging them could commit entries that the candidate lacks.
+        :param is_from_leader: returns whether the sender is still the accepted leader. It is
+            checked before any change, because this head may have become leader while reading. It is
+            checked again after the sync: a vote cast meanwhile was based on the log without these
+            entries, so acknowledging them could commit entries that the candidate lacks.
         """
         await self._writing.acquire()
         try:
             if self.failure is not None:
                 raise self.failure  # cached entries may not be on disk
-            if not obeys():
+            if not is_from_leader():
                 return wire.Appended()
             self._refuse_other_founding(request.founding)
             if not await self._matches(request.prev_index, request.prev_epoch):
@@ -239,17 +241,17 @@ class HeadLog:
                 return wire.Appended(obeyed=True, last_index=hint)
             new = await self._new_among([EncodedEntry.parse(data) for data in request.entries])
             epoch_before = await self._epoch_at(new[0].index - 1) if new else None
-            if not obeys():  # leadership may have changed during the reads
+            if not is_from_leader():  # leadership may have changed during the reads
                 return wire.Appended()
             if new and new[0].index <= self.last_index:
                 await self._truncate_from(new[0].index, epoch_before)
-                if not obeys():
+                if not is_from_leader():
                     return wire.Appended()
             if new:
                 self._remember(new)
                 self.last_index, self.last_epoch = new[-1].index, new[-1].epoch
                 await self._write(new)
-            if not obeys():
+            if not is_from_leader():
                 return wire.Appended()
         finally:
             self._writing.release()
@@ -296,7 +298,7 @@ class HeadLog:
         """
         assert index > self.commit_index, (index, self.commit_index)
         assert epoch is not None, index
-        self._cache.take_back(index)
+        self._cache.truncate_from(index)
         while self._configurations[-1][0] >= index:
             self._configurations.pop()
         while self._levels[-1][0] >= index:
@@ -488,7 +490,7 @@ class HeadLog:
         """
         if not await self._fits_in_state():
             raise NoSpace("not enough disk space to write unflushed inline data to the database")
-        async with self._state.whole():
+        async with self._state.complete_database():
             yield
 
     async def _checkpoint_if_due(self) -> None:

@@ -19,7 +19,7 @@ class Preallocator:
         self._seen_index = self._done_index = -1
         self._tasks = Tasks("preallocating the log", log.ends)
 
-    def turn(self) -> None:
+    def tick(self) -> None:
         """Start preallocating log space if no entry was appended since the previous call."""
         index = self._log.last_index
         is_quiet, self._seen_index = index == self._seen_index, index

@@ -70,10 +70,10 @@ class _Peer:
     :ivar next_index: the index of the next entry to send.
     :ivar follows: whether it accepted the last message.
     :ivar leap: how many entries to skip when searching backwards for the matching point.
-    :ivar unanswered: the number of messages in flight.
-    :ivar told_commit: the commit index in the last message sent.
-    :ivar again_seconds: the retry delay while it does not accept this leader.
-    :ivar news: wakes its sender, which waits while there is nothing to send.
+    :ivar in_flight: the number of messages in flight.
+    :ivar sent_commit: the commit index in the last message sent.
+    :ivar retry_seconds: the retry delay while it does not accept this leader.
+    :ivar wakeup: wakes its sender, which waits while there is nothing to send.
     """
 
     member: Member
@@ -90,7 +90,7 @@ class _Peer:
     certificate_expires_ms: int = 0
 
     @property
-    def takes_more(self) -> bool:
+    def can_send_more(self) -> bool:
         return self.in_flight < (MAX_IN_FLIGHT if self.follows else 1)
 
 
@@ -187,7 +187,7 @@ class LogReplicator:
         peer = self._peers.get(member)
         return peer.matched if peer is not None else 0
 
-    def lacks_room(self, is_short: bool) -> bool:
+    def quorum_lacks_space(self, is_short: bool) -> bool:
         """Return whether too few voting heads have disk space for more metadata to form a quorum.
 
         :param is_short: whether this head is short of space.
@@ -198,7 +198,7 @@ class LogReplicator:
         return bool(short) and 2 * len(self.voters - short) <= len(self.voters)
 
     @property
-    def others_have_room(self) -> bool:
+    def others_have_space(self) -> bool:
         """Whether all other reachable heads have enough disk space."""
         return not any(
             peer.lacks_room and self._link_to(member) for member, peer in self._peers.items()
@@ -208,7 +208,7 @@ class LogReplicator:
         """Return each follower's certificate expiry in Unix milliseconds, or 0 if unknown."""
         return [(member.name, peer.certificate_expires_ms) for member, peer in self._peers.items()]
 
-    def serve(self, members: Collection[Member]) -> None:
+    def set_followers(self, members: Collection[Member]) -> None:
         """Set the heads to which the log is replicated, starting and stopping senders as needed."""
         for member in set(self._peers) - set(members):
             _resume(self._peers.pop(member))  # wake its sender so that it exits
@@ -221,14 +221,14 @@ class LogReplicator:
             if link is not None and link is not peer.link:
                 # The head may have restarted and lost its commit index.
                 peer.link, peer.follows = link, False
-        self.tell()
+        self.replicate()
 
-    def tell(self) -> None:
+    def replicate(self) -> None:
         """Update the commit index, and send any new log entries to the followers."""
-        self.count()
+        self.advance_commit()
         self._wake()
 
-    def count(self) -> None:
+    def advance_commit(self) -> None:
         """Advance the commit index to the highest entry that a majority has."""
         commit_index, voters = self._log.commit_index, self._log.voters
         if self._ended or commit_index == self._log.last_index:
@@ -296,7 +296,7 @@ class LogReplicator:
 
     def _has_work_for(self, peer: _Peer) -> bool:
         """Return whether a follower is due a probe, new entries or an overdue commit index."""
-        return peer.takes_more and (
+        return peer.can_send_more and (
             not peer.follows
             or peer.next_index <= self._last_for(peer.member)
             or peer.sent_commit < self._overdue_commit
@@ -380,9 +380,9 @@ class LogReplicator:
                 peer.leap = 0
                 peer.matched = max(peer.matched, answer.last_index)
                 peer.next_index = max(peer.next_index, peer.matched + 1)
-                self.count()
+                self.advance_commit()
                 held_index = min(peer.matched, self._log.commit_index)
-                self._rollback.hear(link, DiskProgress(log_index=held_index))
+                self._rollback.record_progress(link, DiskProgress(log_index=held_index))
             elif answer.obeyed:
                 hint = min(peer.next_index, message.first - 1, answer.last_index + 1)
                 # Back off exponentially, since a former leader can have thousands of conflicting

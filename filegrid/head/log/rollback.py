@@ -114,12 +114,12 @@ class RollbackDetector(NoService):
         if isinstance(error, OutdatedDisk) and error.subject == self._name:
             self._on_outdated(error)
 
-    def told(self, member: Member) -> DiskProgress:
+    def reported_progress(self, member: Member) -> DiskProgress:
         """Return the highest log index and epoch that a head has reported to this one."""
         known = self._known.get(member)
         return DiskProgress() if known is None else known.reported | known.reported_before
 
-    def hear(self, link: Link, progress: DiskProgress) -> None:
+    def record_progress(self, link: Link, progress: DiskProgress) -> None:
         """Record the log index and epoch that a peer reports to have on its disk."""
         hello = link.peer_hello
         known = self._known.get(peer_member(link))
@@ -130,12 +130,12 @@ class RollbackDetector(NoService):
         else:  # a late message from an earlier process
             known.reported_before |= progress
 
-    def hear_message(self, link: Link, request: Message) -> None:
+    def record_epoch(self, link: Link, request: Message) -> None:
         """Record the epoch in an election message, if the sender had to store it first."""
         assert isinstance(request, election_pb2.ElectionMessage)
         kind = request.WhichOneof("kind")
         if kind in _STORED_FIRST:
-            self.hear(link, DiskProgress(epoch=getattr(request, kind).epoch))
+            self.record_progress(link, DiskProgress(epoch=getattr(request, kind).epoch))
 
 
 def _progress(on_disk: frame_pb2.OnDisk) -> DiskProgress:

@@ -44,9 +44,9 @@ SHARED_SECONDS = 0.03
 coming.
 """
 
-LONG_TURN_SECONDS = 0.05
+MAX_BLOCK_SECONDS = 0.05
 SLOW_SECONDS = 10.0
-"""How long to keep work off the reactor after it blocked there for `LONG_TURN_SECONDS`.
+"""How long to keep work off the reactor after it blocked there for `MAX_BLOCK_SECONDS`.
 
 That happens when Linux throttles writers to a busy disk, and it endangers the lease, which the
 reactor renews (R5).
@@ -148,7 +148,7 @@ class StateExecutor:
         return None
 
     @asynccontextmanager
-    async def whole(self) -> AsyncIterator[None]:
+    async def complete_database(self) -> AsyncIterator[None]:
         """Keep all inline data in the database while the `with` block copies the database."""
         self._namespace.copies += 1
         try:  # the thread continues even if the caller is cancelled
@@ -192,6 +192,6 @@ class StateExecutor:
     def _timed(self) -> Iterator[None]:
         begun_at, waits = self._clock.seconds(), count_waits()
         yield
-        took_long = self._clock.seconds() - begun_at > LONG_TURN_SECONDS
+        took_long = self._clock.seconds() - begun_at > MAX_BLOCK_SECONDS
         if took_long and count_waits() != waits:
             self._slow_until = begun_at + SLOW_SECONDS

@@ -152,7 +152,9 @@ class StateReceiver:
         self._file: File | None = None
         self._size = 0
 
-    async def take(self, request: wire.InstallState, obeys: Callable[[], bool]) -> wire.Appended:
+    async def take(
+        self, request: wire.InstallState, is_from_leader: Callable[[], bool]
+    ) -> wire.Appended:
         """Store a piece of the leader's snapshot, and install the snapshot after the last piece.
 
         :raises IntegrityError: if a piece is missing or the digest does not match.
@@ -161,19 +163,21 @@ class StateReceiver:
         # could be verified and a different one installed.
         async with self._taking:
             try:
-                return await self._take(request, obeys)
+                return await self._take(request, is_from_leader)
             except NoSpace:  # free the space for this head's log and votes
                 await self._lane.run(self._discard)
                 raise
 
-    async def _take(self, request: wire.InstallState, obeys: Callable[[], bool]) -> wire.Appended:
-        if not obeys():
+    async def _take(
+        self, request: wire.InstallState, is_from_leader: Callable[[], bool]
+    ) -> wire.Appended:
+        if not is_from_leader():
             return wire.Appended()
         path = self._folder.within(_IN)
         await self._lane.run(self._write, path, request.offset, request.data)
         if request.last:
             await self._lane.run(self._check, path, request.digest)
-            if not obeys():
+            if not is_from_leader():
                 return wire.Appended()
             await self._log.replace_state(
                 lambda: self._replace(path, request.index), request.index, request.entry_epoch
@@ -257,7 +261,7 @@ def reconcile_log(disk: Disk, folder: DataFolder, journal: Journal, state: Names
     if applied_index > journal.last_index:
         if not was_installed:
             raise IntegrityError(
-                f"the log ends at entry {journal.last_index}, but the state has applied entry "
+                f"the log ends at entry {journal.last_index}, but the database has applied entry "
                 f"{applied_index}",
                 folder.path,
                 advice=REJOIN_ADVICE,

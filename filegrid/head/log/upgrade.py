@@ -22,7 +22,7 @@ from filegrid.net.rpc.link import Link
 from filegrid.protocol.wire import head_pb2
 from filegrid.protocol.wire import journal_pb2 as journal
 
-SOON_SECONDS = 0.5
+LEVEL_CHECK_SECONDS = 0.5
 """The interval at which the leader checks whether it can raise the log's feature level."""
 
 _log = Logger()
@@ -56,7 +56,7 @@ class RollingUpgrade:
             else None
         )
 
-    def unable(self) -> dict[str, str]:
+    def outdated_heads(self) -> dict[str, str]:
         """Return the connected heads whose release is too old to read the log, with the reason."""
         found = {}
         for member, _ in self._election.linked():
@@ -68,7 +68,7 @@ class RollingUpgrade:
                 )
         return found
 
-    def behind(self, level: int) -> dict[str, str]:
+    def blocking_heads(self, level: int) -> dict[str, str]:
         """Return the heads that are not known to support a feature level, each with the reason."""
         linked = {member: self._election.link_to(member) for member, _ in self._election.linked()}
         removed = {one.name for one in self._namespace.heads() if not one.wanted}
@@ -92,7 +92,7 @@ class RollingUpgrade:
         level = required_level(command)
         if level <= self._log.level:
             return
-        for name, why in self.behind(level).items():
+        for name, why in self.blocking_heads(level).items():
             raise UnsupportedVersion(
                 f"this head blocks a feature that all heads must support: {why}",
                 name,
@@ -101,24 +101,24 @@ class RollingUpgrade:
         raise Busy(
             "the heads are about to enable the features of a newer release",
             self._election.me.name,
-            retry_after_seconds=SOON_SECONDS,
+            retry_after_seconds=LEVEL_CHECK_SECONDS,
         )
 
     def status(self) -> head_pb2.UpgradeStatus:
         """Return the progress of the upgrade, for status output."""
         level = self._log.level
-        behind = self.behind(level + 1) if level < LATEST else {}
+        behind = self.blocking_heads(level + 1) if level < LATEST else {}
         return head_pb2.UpgradeStatus(
             log_level=level,
             latest_level=LATEST,
             waits_for=_named(behind),
-            unable=_named(self.unable()),
+            unable=_named(self.outdated_heads()),
         )
 
-    async def turn(self) -> None:
+    async def raise_level(self) -> None:
         """Raise the log's feature level to the highest that all heads support."""
         level = self._log.level
-        while level < LATEST and not self.behind(level + 1):
+        while level < LATEST and not self.blocking_heads(level + 1):
             level += 1
         if level == self._log.level:
             return

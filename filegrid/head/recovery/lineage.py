@@ -102,7 +102,9 @@ def begin_lineage(
         state = folder.within(STATE)
         with grid_errors(state):
             if disk.exists(state):
-                raise AlreadyExists("this head's data folder already contains a state", path)
+                raise AlreadyExists(
+                    "this head's data folder already contains a metadata database", path
+                )
             with closing(fill(state)) as database:
                 merge_revocations(database, revoked, nodes)
                 registers = _adopt_state(database, birth, folder.incarnation)
@@ -117,10 +119,11 @@ def _adopt_state(database: sqlite3.Connection, birth: NewLineage, incarnation: b
     file = RegisterFile(database)
     now = file.now
     if now.grid_id != birth.grid_id:
-        raise WrongGrid(f"the state belongs to grid {now.grid_id}, not to grid {birth.grid_id}")
+        raise WrongGrid(f"the metadata belongs to grid {now.grid_id}, not to grid {birth.grid_id}")
     if not now.lineage < birth.lineage <= MAX_LINEAGE:
         raise InvalidRequest(
-            f"the new lineage {birth.lineage} must be higher than the state's lineage {now.lineage}"
+            f"the new lineage {birth.lineage} must be higher than the restored "
+            f"metadata's lineage {now.lineage}"
         )
     database.execute("BEGIN IMMEDIATE")
     contents, sessions = Contents(database, file), Sessions(database, file)

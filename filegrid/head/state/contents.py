@@ -271,7 +271,7 @@ class Contents:
                 "only inherited chunks can be replaced, in order and once each", publish.path
             )
 
-    def asked(self, content_id: bytes | None) -> bool:
+    def has_explicit_replication(self, content_id: bytes | None) -> bool:
         """Return whether the client that wrote a file version set its replica count explicitly."""
         self.write()
         row = self._database.execute(_ASKED, (content_id,)).fetchone()

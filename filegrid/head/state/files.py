@@ -169,7 +169,7 @@ class FileCommands:
         folder = self._tree.need(names)
         if not folder.is_folder or not multipart.is_upload(names) or target[: len(names)] == names:
             raise InvalidRequest("this is not a multipart upload of the target", upload)
-        files, size = self._tree.weight(folder)
+        files, size = self._tree.subtree_totals(folder)
         return [UsageDelta(folder.parent, -files, -size)]
 
     def end_upload(self, upload: str, entry: journal.Entry) -> None:
@@ -202,7 +202,11 @@ class FileCommands:
         """
         if change.replication:
             return change.replication, True
-        if change.base_version and old is not None and self._contents.asked(old.content_id):
+        if (
+            change.base_version
+            and old is not None
+            and self._contents.has_explicit_replication(old.content_id)
+        ):
             return old.replication or 0, True
         policy = self._policies.effective(parent)
         return policy.replication or entry.command.replication, False
@@ -246,7 +250,7 @@ class FileCommands:
         target = self._tree.find(target_names)
         check_version(target, change.if_target_version, path)
         parent = self._tree.find_folder(target_names[:-1])
-        files, size = self._tree.weight(source)
+        files, size = self._tree.subtree_totals(source)
         gains = [UsageDelta(parent, files, size), UsageDelta(source.parent, -files, -size)]
         if target is not None:
             may_replace = change.replace or bool(change.if_target_version)
@@ -300,7 +304,7 @@ class FileCommands:
         check_version(node, change.if_version, path)
         if node.is_folder and not change.recursive and not self._tree.is_empty(node.id):
             raise FolderNotEmpty("the folder is not empty", path, advice="remove it recursively")
-        if change.if_no_file and self._tree.weight(node)[0]:
+        if change.if_no_file and self._tree.subtree_totals(node)[0]:
             raise FolderNotEmpty("the folder contains files", path)
         if change.if_plain and self._database.execute(_IS_CONFIGURED, (node.id,)).fetchone()[0]:
             raise InvalidRequest("the folder has a policy, a grant or a share link", path)
@@ -333,7 +337,7 @@ class FileCommands:
                 advice="restore to another path",
             )
         parent = self._tree.find_folder(names[:-1])
-        self._policies.check_quotas([UsageDelta(parent, *self._tree.weight(node))])
+        self._policies.check_quotas([UsageDelta(parent, *self._tree.subtree_totals(node))])
         self._trash.take_out(node, parent, names[-1].encode())
         path = join_path(names)
         self._audit_log.record_node(entry, RESTORED, path, node, parent)

@@ -71,7 +71,7 @@ def list_page(
 
     :param children: lists the visible nodes of a folder.
     :param has_files: returns whether a folder certainly has visible files, at any depth.
-    :param most: the most keys and common prefixes in the page.
+    :param max_keys: the most keys and common prefixes in the page.
     """
     for text in (request.prefix, request.after or "/"):
         if not text.startswith("/"):

@@ -182,7 +182,7 @@ class Namespace(NamespaceView):
             self._dispatcher.forget()
             if had_more:
                 raise Unavailable(
-                    "this head is stopping because it could not write its state"
+                    "this head is stopping because it could not write its metadata database"
                 ) from error
             raise
 

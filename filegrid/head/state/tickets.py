@@ -11,20 +11,20 @@ from filegrid.protocol.wire.values_pb2 import TicketKeys
 KEPT_SECRETS = 3
 """The number of ticket secrets kept: the previous, the current and the next."""
 
-TO_END = -1
+EXPIRE_ALL = -1
 """A value stored instead of a ticket period's start time. It means that access was revoked, so all
 chunk tickets must expire when the current period ends.
 """
 
 _FIND = "SELECT keys, begun_ms FROM tickets WHERE id = 1"
-_END = f"UPDATE tickets SET begun_ms = {TO_END}"
+_END = f"UPDATE tickets SET begun_ms = {EXPIRE_ALL}"
 _SET = "INSERT OR REPLACE INTO tickets VALUES (1, ?, ?)"
 
 
 def find(database: sqlite3.Connection) -> tuple[TicketKeys, int]:
     """Return the keys that sign chunk tickets, and the log time at which their period began.
 
-    The keys are initially empty. The time is `TO_END` if all tickets are to be invalidated.
+    The keys are initially empty. The time is `EXPIRE_ALL` if all tickets are to be invalidated.
     """
     row = database.execute(_FIND).fetchone()
     return (TicketKeys.FromString(row[0]), row[1]) if row is not None else (TicketKeys(), 0)
@@ -51,7 +51,7 @@ class TicketCommands:
         self, change: journal.BeginTicketPeriod, entry: journal.Entry
     ) -> journal.Outcome:
         keys, begun_ms = find(self._database)
-        keys.period += LIFE_PERIODS if begun_ms == TO_END else 1
+        keys.period += LIFE_PERIODS if begun_ms == EXPIRE_ALL else 1
         if change.secret:
             keys.newest += 1
             keys.secrets.append(change.secret)

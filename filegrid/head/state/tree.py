@@ -127,7 +127,7 @@ class FolderTree:
                 self._parents[at] = self._database.execute(_PARENT, (at,)).fetchone()[0]
             at = self._parents[at]
 
-    def weight(self, node: NodeRow) -> tuple[int, int]:
+    def subtree_totals(self, node: NodeRow) -> tuple[int, int]:
         """Return the number of files and bytes in a node's subtree."""
         if not node.is_folder:
             return 1, node.size or 0
@@ -208,7 +208,7 @@ class FolderTree:
 
         Trashed nodes are not counted in any folder's totals.
         """
-        files, size = self.weight(node)  # for a folder, writes totals along the old path
+        files, size = self.subtree_totals(node)  # for a folder, writes totals along the old path
         if node.parent != TRASH:
             self._add_delta(node.parent, -files, -size)
         if parent != TRASH:

@@ -308,7 +308,7 @@ class NamespaceView(ChunkView):
         """Return the authority with which heads sign certificates, if one was delegated."""
         return invitations.delegate(self.reads)
 
-    def expected(self, invitation: bytes) -> invitations.InvitationRow | None:
+    def invitation(self, invitation: bytes) -> invitations.InvitationRow | None:
         """Return the invitation with this id, if any."""
         return invitations.find(self.reads, invitation)
 

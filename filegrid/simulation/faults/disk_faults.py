@@ -234,7 +234,9 @@ class DiskFaultInjector:
     def _told_by(self, node: Head) -> list[DiskProgress]:
         """Return each other head's record of this head's disk progress."""
         heads = self._world.running_heads()
-        return [one._rollback.told(node._election.me) for one in heads if one is not node]
+        return [
+            one._rollback.reported_progress(node._election.me) for one in heads if one is not node
+        ]
 
     def _is_known_whole(self, node: Head) -> bool:
         here = DiskProgress(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)

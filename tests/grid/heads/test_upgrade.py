@@ -28,7 +28,9 @@ class Upgrading(HeadsCase):
     def setUp(self) -> None:
         self.old = {f"head-{number}" for number in range(1, 5)}
         self.patch(service, "hello_of", self.hello)
-        self.patch(RollingUpgrade, "turn", self.turn(RollingUpgrade.turn))
+        self.patch(
+            RollingUpgrade, "raise_level", self.only_on_new_heads(RollingUpgrade.raise_level)
+        )
         super().setUp()
         self.operator = self.new_client("ann", role=Role.OPERATOR)
         self.grid.advance(2)
@@ -44,14 +46,14 @@ class Upgrading(HeadsCase):
             hello.ClearField("release")
         return hello
 
-    def turn(
-        self, turn: Callable[[RollingUpgrade], Awaitable[None]]
+    def only_on_new_heads(
+        self, raise_level: Callable[[RollingUpgrade], Awaitable[None]]
     ) -> Callable[[RollingUpgrade], Awaitable[None]]:
         """Wrap the upgrade worker so that old heads never raise the feature level."""
 
         async def unless_old(upgrade: RollingUpgrade) -> None:
             if upgrade._election.me.name not in self.old:
-                await turn(upgrade)
+                await raise_level(upgrade)
 
         return unless_old
 

@@ -22,7 +22,7 @@ from filegrid.head.log import state_executor
 from filegrid.head.log.commit_pipeline import CommitPipeline
 from filegrid.head.log.head_log import FOLLOWER_BATCH_SECONDS, HeadLog
 from filegrid.head.log.journal import Journal, LogSizes
-from filegrid.head.log.state_executor import LONG_TURN_SECONDS, NO_SPACE_RETRY_SECONDS, SLOW_SECONDS
+from filegrid.head.log.state_executor import MAX_BLOCK_SECONDS, NO_SPACE_RETRY_SECONDS, SLOW_SECONDS
 from filegrid.head.state import namespace
 from filegrid.head.state.commands import is_cheap
 from filegrid.head.state.namespace import Namespace
@@ -338,7 +338,7 @@ class CheapEntries(PipelineTestCase):
         apply = self.namespace.apply
 
         def slow(entries: Sequence[journal.Entry], *, hold: bool = False) -> list[journal.Outcome]:
-            self.clock.rightNow += 2 * LONG_TURN_SECONDS
+            self.clock.rightNow += 2 * MAX_BLOCK_SECONDS
             return apply(entries, hold=hold)
 
         self.patch(self.namespace, "apply", slow)

@@ -18,7 +18,7 @@ class Preallocation(HeadLogTestCase):
         self.restart()
         self.ahead = Preallocator(self.log)
         self.accept(message(0, 0, entries(1, 1)))
-        self.ahead.turn()
+        self.ahead.tick()
 
     def steps(self) -> int:
         """Return the number of preallocation steps that have been written."""
@@ -27,9 +27,9 @@ class Preallocation(HeadLogTestCase):
     def test_idle(self) -> None:
         """Space is preallocated once no entry has arrived between two ticks."""
         self.accept(message(1, 1, entries(2, 2)))
-        self.ahead.turn()
+        self.ahead.tick()
         self.assertEqual(self.steps(), 0)
-        self.ahead.turn()
+        self.ahead.tick()
         self.assertEqual(self.steps(), 3)
 
     def test_yields_to_entries(self) -> None:
@@ -37,7 +37,7 @@ class Preallocation(HeadLogTestCase):
         next idle.
         """
         self.threads.stepped = True
-        self.ahead.turn()
+        self.ahead.tick()
         answer = self.begin(message(1, 1, entries(2, 2)))
         for _ in range(2):
             self.threads.step("journal")
@@ -45,18 +45,18 @@ class Preallocation(HeadLogTestCase):
         self.assertEqual(self.steps(), 1)
         self.threads.stepped = False
         for _ in range(2):
-            self.ahead.turn()
+            self.ahead.tick()
         self.assertEqual(self.steps(), 3)
 
     def test_low_space(self) -> None:
         """Preallocation is suspended while the disk is nearly full (R22)."""
         for has_ample_space, steps in ((False, 0), (True, 3)):
             self.patch(self.log, "has_ample_space", has_ample_space.__bool__)
-            self.ahead.turn()
+            self.ahead.tick()
             self.assertEqual(self.steps(), steps)
 
     def test_disk_fails(self) -> None:
         """A failed sync during preallocation stops the head (R16)."""
         self.disk.fail_next("datasync", errno.EIO)
-        self.ahead.turn()
+        self.ahead.tick()
         self.assertEqual([type(one) for one in self.fatal], [DiskFailed])

@@ -157,13 +157,13 @@ class ReplicationCase(unittest.SynchronousTestCase):
             install=self.install,
             rollback=Mock(spec=RollbackDetector),
         )
-        self.leader.log.grown = self.replicator.tell
-        self.leader.log.moved = self.replicator.count
+        self.leader.log.grown = self.replicator.replicate
+        self.leader.log.moved = self.replicator.advance_commit
 
     def follow(self) -> None:
         """Set up a leader and one follower that has caught up."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(1))
         self.pass_time(1)
 
@@ -211,7 +211,7 @@ class Replicating(ReplicationCase):
         earlier entries (R4).
         """
         self.world(configured([1, 1, 2], A, B, C), [], epoch=3)
-        self.replicator.serve({B, C})
+        self.replicator.set_followers({B, C})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 3)
         self.assertEqual(self.leader.log.commit_index, 0)  # although a majority has all the entries
@@ -227,11 +227,11 @@ class Replicating(ReplicationCase):
         self.follow()
         self.follower = Head(self.clock, B, self.whole(self.follower))
         self.wire = Wire(self.clock, self.follower)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.applied_index, 2)
         count = len(self.wire.sent)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
         self.assertEqual(len(self.wire.sent), count)
         self.finish()
@@ -240,7 +240,7 @@ class Replicating(ReplicationCase):
         """An entry that only the leader holds is never committed."""
         self.world(configured([1], A, B, C), [], epoch=2)
         self.linked = False
-        self.replicator.serve({B, C})
+        self.replicator.set_followers({B, C})
         self.append(self.entry(2))
         self.pass_time(10)
         self.assertEqual(self.leader.log.commit_index, 0)
@@ -252,7 +252,7 @@ class Replicating(ReplicationCase):
     def test_refused_and_sent_again(self) -> None:
         """The leader finds where a follower's log diverges and overwrites it from there."""
         self.world(configured([1, 1, 1, 3, 3, 3], A, B), configured([1, 1, 2, 2], A, B), epoch=4)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(4))
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
@@ -265,7 +265,7 @@ class Replicating(ReplicationCase):
         """
         self.world(configured([1] * 99 + [3] * 3000, A, B), configured([1] * 99 + [2] * 2500, A, B),
                    epoch=4)  # fmt: skip
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(2)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
         sought = [one.prev_index for one in self.wire.sent if one.prev_index > 99]
@@ -277,7 +277,7 @@ class Replicating(ReplicationCase):
         self.patch(HeadLog, "first_index", 90)
         self.world(configured([1] * 99 + [3] * 100, A, B), configured([1] * 99 + [2] * 80, A, B),
                    epoch=4)  # fmt: skip
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
         self.assertEqual(min(one.prev_index for one in self.wire.sent), 90)
@@ -288,7 +288,7 @@ class Replicating(ReplicationCase):
         search.
         """
         self.world(configured([1] * 5000, A, B), [], epoch=1)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(2)
         self.assertEqual(self.follower.log.last_index, 5000)
         most = max(len(request.entries) for request in self.wire.sent)
@@ -303,7 +303,7 @@ class Replicating(ReplicationCase):
         for one in log[3:5]:
             one.command.barrier.leader = "x" * 200
         self.world(log, [], epoch=1)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 9)
         self.finish()
@@ -323,7 +323,7 @@ class Replicating(ReplicationCase):
         """Replies from a head that follows another leader do not count."""
         self.world(configured([1], A, B), configured([1], A, B), epoch=2)
         self.wire.obeyed = False
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(2))
         self.pass_time(1)
         self.assertEqual(self.leader.log.commit_index, 0)
@@ -335,7 +335,7 @@ class Replicating(ReplicationCase):
         self.world(configured([1], A, B), [], epoch=2)
         fates = iter(["unanswered", "lost"])
         self.wire.fate = lambda: next(fates, "arrives")
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(2))
         self.pass_time(1)
         self.assertEqual(self.whole(self.follower), self.whole(self.leader))
@@ -353,7 +353,7 @@ class Replicating(ReplicationCase):
     def test_no_waiting(self) -> None:
         """A new entry is sent immediately, even while a commit notification is being delayed."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(1))
         for _ in range(10):
             begun = self.clock.seconds()
@@ -367,7 +367,7 @@ class Replicating(ReplicationCase):
     def test_removed(self) -> None:
         """A head receives the entry that removes its vote only after that entry is committed."""
         self.world(configured([1], A, B, C), [], epoch=1)
-        self.replicator.serve({B, C})
+        self.replicator.set_followers({B, C})
         self.append(self.entry(1))
         self.pass_time(1)
         without = self.entry(1)
@@ -378,7 +378,7 @@ class Replicating(ReplicationCase):
         self.assertEqual((self.leader.log.last_index, self.follower.log.last_index), (3, 2))
         self.assertLess(len(self.wire.sent) - sent, 5)
         self.leader.log.commit_to(3)
-        self.replicator.tell()
+        self.replicator.replicate()
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 3)
         self.assertEqual(self.follower.log.commit_index, 3)
@@ -389,7 +389,7 @@ class Replicating(ReplicationCase):
         commit.
         """
         self.world(configured([1], A, C), [], epoch=2)
-        self.replicator.serve({B, C})
+        self.replicator.set_followers({B, C})
         self.append(self.entry(2))
         self.pass_time(10)
         self.assertEqual(self.follower.log.last_index, 0)
@@ -430,13 +430,13 @@ class Replicating(ReplicationCase):
         """After the term has ended, the replicator sends and commits nothing."""
         self.world(configured([1], A, B), [], epoch=2)
         self.linked = False
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.append(self.entry(2))
         self.replicator.end()
         self.linked = True
         self.pass_time(1)
         self.assertEqual(self.wire.sent, [])
-        self.replicator.count()
+        self.replicator.advance_commit()
         self.assertEqual(self.leader.log.commit_index, 0)
         self.finish()
 
@@ -446,7 +446,7 @@ class Replicating(ReplicationCase):
         """
         self.world(configured([1] * 3, A, B), [], epoch=2)
         self.leader.log._cache.clear()  # so that the log is read from the disk
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.replicator.end()
         self.pass_time(1)
         self.assertEqual(self.wire.sent, [])
@@ -455,14 +455,14 @@ class Replicating(ReplicationCase):
     def test_follower_leaves_and_returns(self) -> None:
         """A head that has left receives no entries, and catches up when it returns."""
         self.world(configured([1], A, B), [], epoch=1)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
-        self.replicator.serve(set())
+        self.replicator.set_followers(set())
         self.append(self.entry(1))
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 1)
         self.assertEqual(self.replicator.matched(B), 0)
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         self.pass_time(1)
         self.assertEqual(self.follower.log.last_index, 2)
         self.finish()
@@ -491,7 +491,7 @@ class RandomLogs(ReplicationCase):
         self.world(mine, other, epoch=20)
         self.wire.fate = lambda: rng.choice(("arrives", "arrives", "lost", "unanswered"))
         self.wire.seconds = seconds
-        self.replicator.serve({B})
+        self.replicator.set_followers({B})
         for _ in range(6):
             self.append(self.entry(20))
         self.pass_time(20)

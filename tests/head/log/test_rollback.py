@@ -44,20 +44,20 @@ class RollbackCase(SynchronousTestCase):
         return str(self.assertRaises(OutdatedDisk, self.rollback.link_up, link))
 
     def say(self, link: Link, message: Message) -> None:
-        self.rollback.hear_message(link, to_wire(message))
+        self.rollback.record_epoch(link, to_wire(message))
 
 
 class PeerRollback(RollbackCase):
     def test_restarts(self) -> None:
         """A head that still has everything it reported is accepted after any number of restarts."""
-        self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15, epoch=3))
+        self.rollback.record_progress(self.meet(1, 10, 2), DiskProgress(log_index=15, epoch=3))
         self.meet(1, 10, 2)  # another link to the same process
-        self.rollback.hear(self.meet(2, 15, 3), DiskProgress(log_index=16))
+        self.rollback.record_progress(self.meet(2, 15, 3), DiskProgress(log_index=16))
         self.meet(5, 16, 3)
 
     def test_entries_lost(self) -> None:
         """A head that has lost committed entries is rejected at every start until it has them."""
-        self.rollback.hear(self.meet(1, 10, 2), DiskProgress(log_index=15))
+        self.rollback.record_progress(self.meet(1, 10, 2), DiskProgress(log_index=15))
         self.assertIn("log index 14", self.refuse(2, 14, 2))
         self.refuse(3, 14, 9)
         self.meet(4, 15, 2)
@@ -85,12 +85,12 @@ class PeerRollback(RollbackCase):
         """A late report from an earlier process of a head counts against its later process."""
         link = self.meet(1, 10, 2)
         self.meet(2, 10, 2)
-        self.rollback.hear(link, DiskProgress(log_index=11))
+        self.rollback.record_progress(link, DiskProgress(log_index=11))
         self.refuse(2, 10, 2)
 
     def test_other_incarnation(self) -> None:
         """A head that was wiped is a new incarnation and is not bound by earlier reports."""
-        self.rollback.hear(self.meet(9, 10, 2), DiskProgress(log_index=15, epoch=9))
+        self.rollback.record_progress(self.meet(9, 10, 2), DiskProgress(log_index=15, epoch=9))
         self.meet(1, 0, 0, incarnation=b"j")
 
 
