@@ -1,4 +1,6 @@
-"""A member's ballot, and the effects that must wait until it is durable."""
+"""A member's ballot (its epoch and vote), and the actions that must wait until the ballot is on
+disk.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +14,7 @@ from filegrid.election.quorum import Member
 class Ballots:
     """Enforces that epochs only increase and that a member votes at most once in each.
 
-    An epoch or vote is never announced before it is stored, and only one is stored at a time. A
+    An epoch or vote is never announced before it is on disk, and only one is written at a time. A
     member whose disk hangs therefore drops out of elections.
 
     :param lease_seconds: the length of the leases granted from now on. `stored` records at least
@@ -39,7 +41,9 @@ class Ballots:
         return not self._storing and self._ballot == Ballot(epoch, candidate)
 
     def store(self, ballot: Ballot, then: Sequence[Effect]) -> Store:
-        """Move to a later epoch, and hold back the effects in `then` until the ballot is stored."""
+        """Adopt a ballot of a later epoch, and return the request to write it to disk. The actions
+        in `then`, such as sending a vote, are held back until the write completes.
+        """
         assert not self._storing and ballot.epoch > self.epoch, (ballot, self._ballot)
         # A member votes only after all its earlier lease grants have ended.
         before = 0.0 if ballot.candidate is not None else self._ballot.lease_seconds
@@ -48,7 +52,9 @@ class Ballots:
         return Store(ballot)
 
     def stored(self, ballot: Ballot) -> Sequence[Effect]:
-        """Record that the ballot is durable, and return the effects that were held back."""
+        """Record that the ballot is on disk, and return the actions that were waiting for the
+        write.
+        """
         assert self._storing and ballot == self._ballot, (ballot, self._ballot)
         held, self._held, self._storing = self._held, (), False
         return held

@@ -53,8 +53,8 @@ from filegrid.election.table import CANDIDATE, DEFERRING, FOLLOWING, LEADING, PA
 from filegrid.election.voter import Term, Voter
 
 SILENT_LEASES = 5
-"""The number of lease periods without a grant after which a member counts as down, even if it is
-connected.
+"""The number of lease periods after which a member that has not renewed the leader's lease counts
+as down, even if it is connected.
 """
 
 
@@ -102,12 +102,15 @@ class Bully(Voter):
     def may_serve(self, now: float) -> bool:
         """Return whether this member is the leader and holds the lease, which is exclusive (R5).
 
-        Call this with a fresh `now` after reading the state, and respond only if it returns true.
+        Call this with a fresh `now` after reading the data for a response, and respond only if it
+        returns true.
         """
         return now < self.serves_until
 
     def is_silent(self, member: Member, now: float) -> bool:
-        """Return whether `member` has not granted this leader a lease for a long time."""
+        """Return whether `member` has not renewed this leader's lease for `SILENT_LEASES` lease
+        periods.
+        """
         return self._hold.silent_seconds(member, now) > SILENT_LEASES * self._timing.lease_seconds
 
     @property
@@ -145,7 +148,9 @@ class Bully(Voter):
             self._stand()
 
     def _stand(self, *, insists: bool = False) -> None:
-        """Start a pre-vote. It raises no epoch, so a partitioned member disrupts nothing (R6)."""
+        """Start a pre-vote, which asks the voters whether they would elect this member. It raises
+        no epoch, so a partitioned member disrupts nothing (R6).
+        """
         self._become(STANDING)
         self.leader = None
         epoch = max(self.epoch, self._heard_epoch, self.log.epoch) + 1
@@ -157,8 +162,8 @@ class Bully(Voter):
         self._out += self._to_voters(Election(epoch, self.log, self._priority))
 
     def _consider(self, message: Election) -> None:
-        """Reply to a pre-vote: ask a lower-ranked sender to wait, and say if it would get our
-        vote.
+        """Reply to a pre-vote request. Ask the sender to wait if this member outranks it, and
+        report whether this member would vote for it.
         """
         if message.epoch <= self.epoch:
             self._send(self._sender, Stale(self.epoch))
@@ -178,8 +183,8 @@ class Bully(Voter):
             self._stand()
 
     def _defer(self, message: Answer) -> None:
-        """Defer to a higher-ranked member, but only once, so that it cannot block elections
-        (R6).
+        """Wait for a member that outranks this one to be elected, but only once, so that it cannot
+        block elections (R6).
         """
         if message.epoch != self._round.epoch or self._sender not in self._membership.voters:
             return
@@ -278,7 +283,9 @@ class Bully(Voter):
             self._renew(Renewal)
 
     def _overtaken(self, message: Stale) -> None:
-        """Note a member's later epoch. A leader steps down, and stands again above that epoch."""
+        """Record that another member has reached a later epoch. If this member is the leader, it
+        steps down and later runs for election in a higher epoch.
+        """
         if self._sender in self._membership.besides(self.me):
             self._heard_epoch = max(self._heard_epoch, message.epoch)
             if self.state is LEADING and message.epoch > self.epoch:
@@ -302,7 +309,10 @@ class Bully(Voter):
     # Following another leader
 
     def _suspect(self, event: Suspect) -> None:
-        """Refuse lease grants to an unfit leader for a while. Ignore a stale verdict (R6)."""
+        """Handle the health nodes' verdict that a leader is unfit: step down if this member is that
+        leader, or else stop renewing its lease for a while. Ignore a verdict about an earlier epoch
+        (R6).
+        """
         if event.epoch < self.epoch:
             return
         self._suspected = (event.leader, event.epoch)
@@ -312,7 +322,9 @@ class Bully(Voter):
             self._rest(self._timing.rest_seconds)
 
     def _released(self, message: Release) -> None:
-        """Handle an early lease release: its target stands at once, and the others hold back."""
+        """Handle the leader's release of its lease. The successor that it names runs for election
+        at once, and the other members wait.
+        """
         if message.epoch != self.epoch or self._ballots.storing:
             return
         self._abstention.released(self._sender, message.epoch)

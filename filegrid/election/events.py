@@ -1,4 +1,6 @@
-"""The input events and output effects of the election state machine."""
+"""The inputs of the election state machine (events), and the actions that it asks its caller to
+perform (effects).
+"""
 
 from __future__ import annotations
 
@@ -21,12 +23,14 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time has passed. Due at :attr:`filegrid.election.bully.Bully.wake_at`; harmless if early."""
+    """Time has passed. The caller delivers this event at
+    :attr:`filegrid.election.bully.Bully.wake_at`; an early one is harmless.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Stored:
-    """The ballot from a :class:`Store` effect has reached stable storage."""
+    """The election ballot that a :class:`Store` action asked to write is now on disk."""
 
     ballot: Ballot
 
@@ -44,7 +48,9 @@ class Suspect:
 
 @dataclass(frozen=True, slots=True)
 class Configure:
-    """The newest configuration in this member's log, committed or not, has changed (R7)."""
+    """The set of members has changed in the newest configuration entry of this member's log,
+    whether or not that entry is committed (R7).
+    """
 
     membership: Membership
 
@@ -60,7 +66,9 @@ class HandOver:
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """This member has caught up, and should request leadership if it has a higher priority."""
+    """This member has caught up with the log, and should request leadership if its priority is
+    higher than the leader's.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,9 +96,9 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class Store:
-    """Durably replace the stored ballot, then deliver :class:`Stored`.
+    """Write the election ballot to disk, replacing the previous one, then deliver :class:`Stored`.
 
-    Effects that depend on the ballot follow only then. If the write fails, the process must exit
+    Actions that depend on the ballot follow only then. If the write fails, the process must exit
     (R16).
     """
 
@@ -129,7 +137,7 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class Transfer:
-    """A higher-priority member has requested leadership.
+    """A member with a higher priority than this leader's has requested leadership.
 
     Pause changes, replicate the whole log to `target`, then deliver :class:`HandOver`. Abandon the
     transfer if it would block clients for too long.

@@ -18,7 +18,9 @@ from dataclasses import dataclass, replace
 from filegrid.election.quorum import Member, Membership
 
 CLOCK_RATE_BOUND = 1.1
-"""The assumed bound on clock rate ratios: 100 times quartz drift, and 10 times time daemon slew."""
+"""The assumed maximum ratio between the rates of two members' clocks. The margin is 100 times the
+drift of a quartz clock, and 10 times the slew of a time daemon.
+"""
 
 
 RENEWALS = 4
@@ -59,16 +61,18 @@ class Timing:
 
     @property
     def settle_seconds(self) -> float:
-        """How much later than this member's grant the others' grants usually end.
+        """The delay between the expiry of this member's lease grant and its running for election.
 
-        Renewals go to all members at once. A member that stood the moment its own grant ended would
-        find the others still bound by theirs, and would have to retry.
+        Renewals go to all members at once, so their grants expire at nearly the same time. A member
+        that ran the moment its own grant expired would find the others still bound by theirs, and
+        would have to retry.
         """
         return self.lease_seconds / 40
 
     @property
     def spread_seconds(self) -> float:
-        """The most by which the others' grants to a failed leader can outlast this member's.
+        """The longest time by which other members' lease grants to a failed leader can outlast this
+        member's grant.
 
         They may have started one renewal later, and may run on slower clocks.
         """
@@ -85,7 +89,9 @@ class Timing:
 
     @property
     def patience_seconds(self) -> float:
-        """How long to hold back for a candidate that got our vote or was handed leadership."""
+        """How long a member refrains from running for election after it has voted for another
+        member, or after leadership was handed to another member.
+        """
         return 3 * self.reply_seconds * self.clock_rate_bound
 
     @property
@@ -136,7 +142,7 @@ class LeaderLease:
             self.renew_at = min(self.renew_at, sent_at + seconds / RENEWALS)
 
     def silent_seconds(self, member: Member, now: float) -> float:
-        """Return the time since the last renewal that this member granted was sent."""
+        """Return the time since the leader sent the last lease renewal that `member` granted."""
         return now - max(self._began_at, self._granted_at.get(member, -math.inf))
 
     def until(self, me: Member, membership: Membership) -> float:
@@ -184,7 +190,7 @@ class Abstention:
         self._grant: _Granted | None = None
 
     def granted(self, leader: Member, epoch: int, now: float) -> None:
-        """Record a grant for a renewal that was received at `now`."""
+        """Record that this member granted `leader` a lease renewal, which it received at `now`."""
         self._grant = _Granted(leader, epoch, now + self._timing.grant_seconds)
 
     def released(self, leader: Member, epoch: int) -> None:
@@ -194,7 +200,9 @@ class Abstention:
             self._grant = None
 
     def ends_at(self) -> float:
-        """Return when this member may vote for any candidate, or stand itself."""
+        """Return the time at which this member's lease grants expire, so that it may vote for any
+        candidate or run for election.
+        """
         return max(self._start_until, self._grant.until if self._grant else -math.inf)
 
     def allows(self, candidate: Member, epoch: int, now: float) -> bool:

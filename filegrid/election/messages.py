@@ -43,14 +43,16 @@ class Ballot:
     lease_seconds: float = field(default=0.0, compare=False)
 
     def promising(self, lease_seconds: float) -> Ballot:
-        """Return a copy that records that leases of `lease_seconds` may be granted."""
+        """Return a copy of this ballot which records that the member may grant leases of up to
+        `lease_seconds`, so that it waits long enough after a restart.
+        """
         return replace(self, lease_seconds=max(self.lease_seconds, lease_seconds))
 
 
 @dataclass(frozen=True, slots=True)
 class Election:
-    """A pre-vote request for `epoch`, which also finds higher-ranked members. No epoch rises
-    (R6).
+    """A pre-vote request, which asks whether the recipient would vote for the sender in `epoch`,
+    and whether it outranks the sender. It changes no member's epoch (R6).
     """
 
     epoch: int
@@ -60,10 +62,11 @@ class Election:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The reply of a higher-ranked member that can stand, which asks the candidate to wait once.
+    """A pre-vote reply from a member that outranks the candidate and can run for election itself.
+    It asks the candidate to wait once.
 
-    `backs` says whether it would vote for the candidate if that insists. One message carries both
-    facts so that they cannot be reordered.
+    `backs` states whether the sender would vote for the candidate after that wait. One message
+    carries both facts so that they cannot be reordered.
     """
 
     epoch: int
@@ -112,7 +115,8 @@ class Renewal:
 
 @dataclass(frozen=True, slots=True)
 class LeaseGrant:
-    """A promise to vote for no other member for one lease times the clock rate bound.
+    """A member's reply to a lease renewal: a promise to vote for no member but the leader for one
+    lease period times the clock rate bound.
 
     The promise runs from when the renewal was received. `lease_seconds` is the grantor's own
     setting, which may differ from the leader's; release 0.1.0 leaves it at 0.
@@ -132,7 +136,9 @@ class Stale:
 
 @dataclass(frozen=True, slots=True)
 class Release:
-    """Notice that the leader of `epoch` has given up its lease, and `target` should stand first."""
+    """Notice that the leader of `epoch` has given up its lease, and that `target` should be the
+    first to run for election.
+    """
 
     epoch: int
     target: Member | None
@@ -140,7 +146,9 @@ class Release:
 
 @dataclass(frozen=True, slots=True)
 class TransferLeadership:
-    """A higher-priority member's request that the leader of `epoch` hand over to it."""
+    """A request for leadership from a member whose priority is higher than that of the leader of
+    `epoch`.
+    """
 
     epoch: int
     priority: int

@@ -21,7 +21,7 @@ REPEAT_SECONDS = FRESH_SECONDS / 3
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Opinion:
-    """One health node's opinion of the current leader.
+    """One health node's assessment of whether the current leader is fit to lead.
 
     :param evidence: why the leader is unfit, or "" if it is fit.
     """

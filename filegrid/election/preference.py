@@ -1,4 +1,5 @@
-"""Decide when a higher-priority member requests leadership, with exponential backoff.
+"""Decide when a member with a higher priority than the leader requests leadership, with exponential
+backoff.
 
 The election changes the leader only when it must. A higher-priority member takes over by a request
 (:class:`~filegrid.election.events.Claim`) and a planned handover, which loses nothing and takes a
@@ -14,13 +15,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 STABLE_SECONDS = 5.0
-"""How long a member must be caught up with the leader before its first request."""
+"""How long a preferred member must be caught up with the leader before it first requests
+leadership.
+"""
 
 MAX_STABLE_SECONDS = 3600.0
 
 LOSS_WINDOW_SECONDS = 2 * 3600.0
-"""How long a loss of leadership counts. It exceeds the longest backoff, which would otherwise reset
-itself.
+"""How long a loss of leadership lengthens a member's backoff. This exceeds the longest backoff,
+which would otherwise reset itself.
 """
 
 
@@ -39,7 +42,9 @@ def losses(elections: Iterable[tuple[str, float]], name: str, now: float) -> int
 
 
 def stable_seconds(lost: int) -> float:
-    """Return how long a member must be stable before it asks, after `lost` recent losses."""
+    """Return how long a member must follow the leader without interruption before it requests
+    leadership, if it has recently lost leadership `lost` times.
+    """
     doublings = min(lost, 20)  # avoids a float overflow after about 1,000 losses
     return min(STABLE_SECONDS * 2.0**doublings, MAX_STABLE_SECONDS)
 

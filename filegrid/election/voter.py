@@ -95,7 +95,9 @@ class Voter:
         return known and self.epoch <= epoch and not self._ballots.storing
 
     def handle(self, event: Event, now: float) -> tuple[Effect, ...]:
-        """Process one event, and return the effects that the caller must carry out in order."""
+        """Process one election event, and return the actions, such as sending a message or writing
+        the ballot, that the caller must perform in order.
+        """
         self._now = now
         if isinstance(event, Received):
             assert event.sender != self.me
@@ -167,7 +169,9 @@ class Voter:
     # Following
 
     def _follow(self, message: Coordinator | Renewal) -> None:
-        """Follow the sender and grant its lease, which rules out voting against it meanwhile."""
+        """Accept the sender as the leader and grant it a lease, during which this member votes for
+        no other candidate.
+        """
         epoch, leader = message.epoch, self._sender
         if epoch < self.epoch:
             self._send(leader, Stale(self.epoch))
@@ -195,7 +199,9 @@ class Voter:
         return self._suspected == (leader, epoch) and self._now < self._suspects_until
 
     def _record_leader(self, message: Coordinator | Renewal) -> list[Effect]:
-        """Record the leader, and return a Follow effect if it has changed."""
+        """Record the sender as the leader. Return a :class:`Follow` notification if the leader or
+        its epoch has changed.
+        """
         term = Term(message.epoch, self._sender, message.priority)
         assert term.epoch != self._term.epoch or term.leader == self._term.leader, (
             "two leaders in one epoch",

@@ -24,10 +24,10 @@ from filegrid.runtime import Runtime
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeadContext:
-    """The long-lived objects from which each term builds its workers and request handlers.
+    """The long-lived objects from which a leader builds its workers and request handlers.
 
     :ivar create: whether this head may create the grid if none exists (R1).
-    :ivar install: sends a copy of the state to a head that is too far behind for the log.
+    :ivar install: sends the metadata database to a head that is too far behind for log replication.
     :ivar clients: returns the names of the clients that are connected to this head.
     :ivar upgrade_type: the simulator substitutes the behaviour of an earlier release here.
     """

@@ -32,7 +32,7 @@ class DiskSpace:
 
     :param folder: a folder on that disk.
     :ivar is_short: whether less than `RESERVE_BYTES` is free.
-    :ivar is_roomy: whether enough space is free to accept inline data.
+    :ivar has_ample_space: whether enough space is free to accept inline data.
     """
 
     def __init__(self, runtime: Runtime, folder: str) -> None:
@@ -63,7 +63,8 @@ class DiskSpace:
 
 
 def maintain_ballast(disk: Disk, folder: str) -> int:
-    """Create the ballast file if there is enough space, or delete it if the disk is nearly full.
+    """Create the ballast file, an emergency reserve of disk space, or delete it if the disk is
+    nearly full.
 
     :returns: the number of bytes that were free beforehand.
     :raises OSError: if the free space cannot be determined.
@@ -76,7 +77,10 @@ def maintain_ballast(disk: Disk, folder: str) -> int:
 
 
 def release_ballast(disk: Disk, folder: str) -> int:
-    """Delete the ballast file if the disk is nearly full. Return the bytes free beforehand."""
+    """Free the emergency reserve by deleting the ballast file, if the disk is nearly full.
+
+    :returns: the number of bytes that were free beforehand.
+    """
     free_bytes = disk.space(folder)[1]
     if free_bytes < BALLAST_BYTES:
         with suppress(OSError):  # the file may not exist

@@ -24,7 +24,7 @@ from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime
 
 MAX_EXAMINED = 64
-"""The number of deficits examined per tick to see whether any is due for repair."""
+"""The number of under-replicated chunks examined per tick to see whether any is due for repair."""
 
 MAX_QUEUED = 1000
 """The maximum number of queued events. When the queue is full, the oldest are dropped."""
@@ -39,7 +39,7 @@ _log = Logger()
 
 
 class EventRecorder(Worker):
-    """Queues the events of one term and commits them to the log in batches."""
+    """Queues grid events, such as a server's death, and commits them to the log in batches."""
 
     def __init__(
         self,
@@ -64,7 +64,9 @@ class EventRecorder(Worker):
         await self._tasks.stop()
 
     def record(self, kind: Event.Kind.ValueType, node: str, text: str = "") -> None:
-        """Queue an event with the current time, unless it repeats the node's last one."""
+        """Queue an event with the current time, unless the node's last event already reported that
+        it joined or died.
+        """
         if kind in _UP + _DOWN:
             last = self._last(node, _UP + _DOWN)
             before = last.kind if last is not None else None
@@ -106,7 +108,9 @@ class EventRecorder(Worker):
             self._begun_ms = self._queued[-1].at_ms
 
     def _is_repair_due(self) -> bool:
-        """Return whether repair is due. New chunks get time to be reported by their servers."""
+        """Return whether any under-replicated chunk is due for repair. A new chunk is not due until
+        its servers have had time to report it.
+        """
         now = self._runtime.clock.seconds()
         examined = islice(self._redundancy.deficits.values(), MAX_EXAMINED)
         return any(now >= deficit.ready_at for deficit in examined)

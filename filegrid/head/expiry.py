@@ -14,10 +14,12 @@ from filegrid.head.state.redundancy_scheme import decode_scheme
 from filegrid.protocol.wire import journal_pb2 as journal
 
 PURGE_BATCH = 256
-"""The number of nodes and chunks that one log entry purges from the trash."""
+"""The number of files, folders and chunks that one log entry purges from the trash."""
 
 MAX_EARLY_PURGES = 16
-"""The maximum number of early purges per tick while the disks are full."""
+"""The maximum number of log entries per tick that purge unexpired trash because the chunk servers
+are full.
+"""
 
 POLICY_BATCHES = 8
 """The maximum number of log entries per tick that apply folder policies to files. A client's change
@@ -28,7 +30,7 @@ _log = Logger()
 
 
 class Expiry:
-    """Proposes the log entries for expiry on behalf of the leader."""
+    """Proposes the log entries that expire sessions, purge the trash and apply folder policies."""
 
     def __init__(
         self,
@@ -46,7 +48,11 @@ class Expiry:
         self._collector = collector
 
     async def turn(self) -> None:
-        """Log everything that has expired, measured in log time rather than by a clock (R9)."""
+        """Expire the sessions and trash that are due, and apply changed folder policies.
+
+        Expiry is measured in log time, the clock that log entries carry, not by this head's clock
+        (R9).
+        """
         now_ms = self._pipeline.log_time_ms
         due = self._namespace.sessions_due(now_ms)
         try:
@@ -80,7 +86,9 @@ class Expiry:
             await self._pipeline.propose(journal.Command(purge_trash=purge))
 
     def _is_full(self) -> bool:
-        """Return whether a chunk would not fit even after pending garbage collection."""
+        """Return whether the chunk servers lack space for a new chunk even after pending garbage
+        collection.
+        """
         wanted = self._settings.chunk_bytes, decode_scheme(self._settings.replication).replicas
         return self._capacity.is_full(*wanted) and self._capacity.is_full(
             *wanted, self._collector.reclaimable_bytes()

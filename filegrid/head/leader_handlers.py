@@ -20,7 +20,7 @@ from filegrid.net.rpc.calls import methods_of
 
 
 class LeaderHandlers:
-    """The request handlers of one term.
+    """The request handlers that a head runs during one term as leader.
 
     :ivar methods: the handler of each request, by the request's name.
     """

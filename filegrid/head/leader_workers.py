@@ -25,11 +25,14 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import SetGrant
 
 _NEEDS_CHANGE_HISTORY = journal.Command(set_grant=SetGrant())
-"""A command of the first log level that records the changes which watches report."""
+"""A sample command that needs the same feature level as the audit log. It is used only to check
+that the grid supports watches.
+"""
 
 
 class LeaderWorkers:
-    """The workers of one term. To add a worker, construct it here and list it in `all`.
+    """The background workers of one term as leader. To add a worker, construct it here and list it
+    in `all`.
 
     :ivar all: the workers, in the order in which each hook is called.
     """

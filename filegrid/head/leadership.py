@@ -25,7 +25,7 @@ from filegrid.protocol.wire.joining_pb2 import Renew, Renewed
 from filegrid.protocol.wire.journal_pb2 import Entry, Outcome
 
 FIRST_LINEAGE = 1
-"""The lineage of a newly created grid. Restoring or rebuilding a grid raises it (R12)."""
+"""The lineage number of a newly created grid. Each restore or rebuild starts a higher one (R12)."""
 
 _log = Logger()
 
@@ -33,7 +33,8 @@ _log = Logger()
 class Leadership:
     """One head's leadership during one epoch.
 
-    :ivar serving: true from when the epoch's barrier entry is committed (R4) until the term ends.
+    :ivar serving: true from when the epoch's first log entry, the barrier, is committed (R4) until
+        the term ends.
     """
 
     def __init__(self, head: HeadContext, epoch: Epoch) -> None:
@@ -115,7 +116,9 @@ class Leadership:
         self.term.replicator.advance_commit()
 
     async def serve(self, name: str, caller: Caller, request: Message) -> Message:
-        """Handle a request as the leader. A read fails if the lease ends meanwhile (R5)."""
+        """Handle a request as the leader. A read fails if the leader lease expires meanwhile
+        (R5).
+        """
         self._require_leadership()
         revocations = self._head.runtime.revocations
         caller = resolve_acting_user(

@@ -21,7 +21,9 @@ class RevocationEnforcer:
         self.refresh()
 
     def refresh(self) -> None:
-        """Load any new revocations, including those that arrived in a state transfer."""
+        """Load new certificate revocations from the metadata database, including those in a
+        database received from the leader.
+        """
         count = self._namespace.registers().revocations
         if count != self._loaded_count:
             self._loaded_count = count

@@ -1,4 +1,4 @@
-"""The head server: wires together its log, state, election and request handlers."""
+"""The head server: wires together its log, metadata database, election and request handlers."""
 
 from __future__ import annotations
 
@@ -449,7 +449,9 @@ class Head:
     # Periodic work.
 
     def _run_guarded(self, step: Callable[[], None]) -> None:
-        """Run `step`. Suppress its error if the head is already exiting and has logged why."""
+        """Run `step`. Suppress its error if the head is already exiting because of a fatal
+        error.
+        """
         try:
             step()
         except Exception as error:

@@ -121,7 +121,8 @@ def _check_empty_start(
 
 
 def open_state(disk: Disk, path: str, kind: type[Namespace] = Namespace) -> Namespace:
-    """Open the metadata database, which may be older than the state that was last served.
+    """Open the metadata database, which after a crash may lack the most recently applied log
+    entries.
 
     :raises IntegrityError: if it is corrupt.
     :raises DiskFailed: if it cannot be read or written.

@@ -29,8 +29,8 @@ _DAY_MS = 86_400_000
 
 ELECTION_WINDOW_SECONDS = 600.0
 MAX_ELECTIONS = 5
-"""More elections than this within the window cause a warning. Upgrading three heads takes two or
-three.
+"""The status warns if there were more leader elections than this within `ELECTION_WINDOW_SECONDS`.
+Upgrading three heads takes two or three.
 """
 
 
@@ -168,7 +168,7 @@ class StatusReport:
     # The overall condition and its reasons.
 
     def _condition(self) -> tuple[str, list[str]]:
-        """Return the grid's condition and the reasons for it.
+        """Return the grid's health (green, yellow, red or unknown) and the reasons for it.
 
         Green is verified, never assumed: every server has reported to this leader, every chunk has
         the replicas that it requires, and the grid is ready for another failure.

@@ -13,10 +13,10 @@ from filegrid.net.tasks import Tasks
 
 
 class Term:
-    """Commits changes to the log and ships them to the other heads.
+    """Commits changes to the log and replicates them to the other heads, for one term as leader.
 
-    :param need_lead: raises NotLeader once this head no longer leads.
-    :ivar tasks: the start of the term, and its bookkeeping entries that are in flight.
+    :param require_leadership: raises NotLeader once this head is no longer the leader.
+    :ivar tasks: the tasks that start the term and commit its bookkeeping entries.
     """
 
     def __init__(
@@ -62,7 +62,9 @@ class Term:
         )
 
     def log_time_ms(self) -> int:
-        """Return the current log time."""
+        """Return the current log time: the replicated clock that log entries carry, in
+        milliseconds.
+        """
         return self.pipeline.log_time_ms
 
     def has_space_for_inline(self) -> bool:

@@ -23,14 +23,16 @@ class Worker:
         """Do less urgent work. Called twice a second while the leader serves."""
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """React to log entries that were just applied, even before the leader serves."""
+        """React to log entries that were just applied. This may be called before the leader serves
+        requests.
+        """
 
     async def stop(self) -> None:
         """Cancel all tasks and wait for them to end. Called once, after the term."""
 
 
 class Periodic(Worker):
-    """A worker that starts its jobs together whenever `tasks` is idle."""
+    """A worker that runs jobs repeatedly, starting them all again once `tasks` has none running."""
 
     def __init__(self, tasks: Tasks, *jobs: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._tasks = tasks

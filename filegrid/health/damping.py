@@ -1,4 +1,6 @@
-"""Decide when the coordinating health node issues a verdict, with damping against flapping."""
+"""Decide when the coordinating health node declares the leader unfit (a verdict), with damping
+against flapping.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +34,9 @@ class Verdict:
 
 
 class VerdictDamper:
-    """Rate-limits verdicts. Every health node keeps one, so a new coordinator knows the history."""
+    """Rate-limits verdicts that a leader is unfit. Every health node keeps an instance, so a new
+    coordinator knows the history.
+    """
 
     def __init__(self) -> None:
         self._term: tuple[Member, int] | None = None

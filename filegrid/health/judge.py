@@ -26,8 +26,8 @@ STARTUP_GRACE_SECONDS = 3.0
 """The grace period after a health node starts, during which its links come up one by one."""
 
 FORGOTTEN_SECONDS = 5.0
-"""A term that no head has reported for this long may belong to an earlier lineage (R12). Heads
-restored from a backup continue from its epoch, which may be lower.
+"""How long no head must have reported the known leader before a leader of a lower epoch is
+accepted. Heads restored from a backup continue from its epoch, which may be lower (R12).
 """
 
 
@@ -68,10 +68,11 @@ class _Head:
 
 
 class Judge:
-    """Forms one health node's opinion. All times count only the seconds in which the node ran.
+    """Decides for one health node whether the leader is fit. All times count only the seconds in
+    which the node ran.
 
     :param heads: the number of configured heads.
-    :param most_gap_seconds: the longest normal interval between evaluations. Any excess means that
+    :param max_gap_seconds: the longest normal interval between evaluations. Any excess means that
         this node was paused.
     """
 
@@ -127,7 +128,9 @@ class Judge:
             self._reported_at = self._ran
 
     def judge(self, now: float) -> Opinion | None:
-        """Advance the time to `now`, and return this node's opinion, or None if it has none."""
+        """Advance the time to `now`, and return this node's opinion of whether the leader is fit,
+        or None if it has none.
+        """
         self._ran += min(max(0.0, now - self._judged_at), self._most_gap_seconds)
         self._judged_at = now
         if self._term is None:

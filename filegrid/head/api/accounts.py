@@ -34,8 +34,8 @@ class AccountHandlers:
 
     @answers(OPERATORS, wire.Revoke)
     async def _revoke(self, caller: Caller, request: wire.Revoke) -> wire.Revoked:
-        """Revoke a name's certificates. This head enforces it before replying, others soon
-        after.
+        """Revoke the certificates of a user or node. This head enforces the revocation before it
+        replies, and other nodes soon after.
         """
         newest = self._revocations.newest(request.name)
         change = wire.Revoke(

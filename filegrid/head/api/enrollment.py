@@ -111,7 +111,9 @@ class EnrollmentHandlers:
 
     @answers(frozenset({Role.INVITED}), wire.Enroll)
     async def _enroll(self, caller: Caller, request: wire.Enroll) -> wire.Enrolled:
-        """Redeem an invitation. Only one machine can do so, but that machine may retry."""
+        """Redeem an invitation for a certificate. Only one machine can redeem it, but that machine
+        may retry.
+        """
         public, invitation = from_point(request.public_key), bytes.fromhex(caller.peer.name)
         welcome = wire.Welcome(invitation=invitation, public_key=request.public_key)
         if (expected := self._namespace.invitation(invitation)) is not None:
@@ -226,6 +228,8 @@ class EnrollmentHandlers:
 
 
 def find_delegate(namespace: NamespaceView) -> Delegate | None:
-    """Return the delegated authority with which heads sign, or None if there is none."""
+    """Return the intermediate certificate authority with which heads sign certificates, or None if
+    the grid has none.
+    """
     found = namespace.delegate()
     return None if found is None else Delegate.from_wire(found)

@@ -29,8 +29,8 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.runtime import Runtime
 
 MAX_LISTED = 1000
-"""The maximum number of nodes per listing page. With 255-byte names, a page still fits in a
-frame.
+"""The maximum number of files and folders per listing page. With 255-byte names, a page still fits
+in a network frame.
 """
 
 MAX_CHANGES = 64
@@ -40,12 +40,14 @@ MAX_STATS = 256
 """The maximum number of paths per stat call, which takes the head a few milliseconds."""
 
 MAX_LISTED_WITH_CHUNKS = 100
-"""The maximum number of nodes per listing page that includes replica locations, which takes the
-head several milliseconds.
+"""The maximum number of files and folders per listing page that includes replica locations, which
+takes the head several milliseconds.
 """
 
 _WITH_ATTRIBUTES = (values_pb2.Publish, values_pb2.MakeFolder)
-"""Changes that drop their attributes, instead of failing, until every head supports attributes."""
+"""The changes whose file attributes are dropped, rather than rejected, until every head supports
+attributes.
+"""
 
 
 class FileHandlers:
@@ -200,7 +202,10 @@ class FileHandlers:
         *,
         among_many: bool = False,
     ) -> journal.Entry:
-        """Build the log entry for a change. `among_many` is passed to :func:`digests_of`."""
+        """Build the log entry for a client's change.
+
+        :param among_many: whether the change is part of a batch; passed to :func:`digests_of`.
+        """
         entry = journal.Entry()
         command = entry.command
         command.CopyFrom(template)

@@ -129,7 +129,9 @@ class ManifestHandlers:
         content_id: bytes,
         first_index: int,
     ) -> None:
-        """Fill in a manifest page, or raise Busy if the client must wait for a flush or merge."""
+        """Fill in a manifest page, or raise Busy if this client cannot read the file until its
+        inline data is flushed or its extents are merged.
+        """
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
         pending = self._fill(seen, caller, page, request, content_id, first_index, limit)
         if pending == "flush":

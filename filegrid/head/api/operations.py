@@ -90,8 +90,8 @@ class OperatorHandlers:
     async def _discard_unknown(
         self, caller: Caller, request: backup_pb2.DiscardUnknown
     ) -> backup_pb2.UnknownChunks:
-        """Allow garbage collection of unreferenced chunks from an earlier lineage (R12), and of
-        those held back because there are so many (R14).
+        """Allow garbage collection of the unreferenced chunks that are kept as a precaution: those
+        from before a restore (R12), and those of which unusually many appeared at once (R14).
         """
         count = len(self._redundancy.unknown) + self._collector.held_back
         if not request.dry_run:

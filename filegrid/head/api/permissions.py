@@ -19,7 +19,7 @@ from filegrid.net.rpc.calls import Caller, answers
 from filegrid.protocol.wire import head_pb2 as wire
 
 MAX_LISTED = 1000
-"""The maximum number of grants examined for one response."""
+"""The maximum number of permission grants examined for one page of a listing."""
 
 
 class Rule(Enum):

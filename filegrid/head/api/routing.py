@@ -66,7 +66,7 @@ class RequestRouter:
         self._refusal = refusal
 
     def methods(self, *parts: object) -> Mapping[str, Method]:
-        """Return the method for each request name.
+        """Return a mapping from each request name to its handler and the roles that may call it.
 
         :param parts: handlers that run on every head. They override the leader's handlers.
         """

@@ -20,14 +20,17 @@ from filegrid.protocol.wire import journal_pb2 as journal
 from filegrid.protocol.wire.values_pb2 import TicketKeys
 
 SECRET_PERIODS = 256
-"""The number of periods for which each secret is used, about 21 hours by default. Chunk servers
-receive a secret that far in advance, so they can verify tickets that long without a leader.
+"""The number of ticket periods for which each signing secret is used, about 21 hours by default.
+Chunk servers receive a secret that far in advance, so they can verify tickets that long without a
+leader.
 """
 
 _TICKET_COMMANDS = frozenset({"begin_ticket_period", "set_grant"})
 
 RETRY_SECONDS = 0.5
-"""The retry delay while the first secret is being committed and distributed."""
+"""How long a client waits to retry while the first ticket secret is being committed and sent to the
+chunk servers.
+"""
 
 _log = Logger()
 
@@ -73,8 +76,8 @@ class TicketIssuer(Worker):
             self._cached_keys = self._is_open = None
 
     def maker(self, caller: Caller) -> Callable[[bytes], bytes]:
-        """Return a function that creates the caller's tickets, which are empty if there are no
-        grants.
+        """Return a function that creates chunk access tickets for the caller. The tickets are empty
+        if the grid has no permission grants.
 
         :raises UnsupportedVersion: if the caller's release does not support tickets.
         :raises Busy: if the first secret has not yet reached the log or the chunk servers.
@@ -98,14 +101,16 @@ class TicketIssuer(Worker):
         return keys.maker(caller.peer.name)
 
     def keys_for_servers(self) -> TicketKeys | None:
-        """Return the keys to send in heartbeat responses, or None if there are none yet."""
+        """Return the ticket verification keys to send to chunk servers with heartbeats, or None if
+        there are none yet.
+        """
         if self._tickets_disabled:
             return TicketKeys()
         keys, _ = self._load_keys()
         return keys.to_wire() if keys else None
 
     async def turn(self) -> None:
-        """Start the next ticket period if it is due."""
+        """Start the next validity period of chunk access tickets if the current one is over."""
         if self._tickets_disabled:
             return
         self._cached_keys = None  # many commands can invalidate all tickets

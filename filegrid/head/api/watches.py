@@ -1,7 +1,8 @@
 """Serve the audit log, either in pages or by long polling.
 
 An idle watcher costs no CPU time, because watchers are indexed by path and woken only by changes
-that affect them. Changes are read from the state, so nothing is buffered for slow readers.
+that affect them. Changes are read from the metadata database, so nothing is buffered for slow
+readers.
 """
 
 from __future__ import annotations

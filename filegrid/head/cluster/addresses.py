@@ -23,7 +23,9 @@ under two spellings would create two links that replace each other."""
 
 
 def other_heads(runtime: Runtime, settings: Settings) -> list[Address]:
-    """Return the configured and remembered heads, without this one."""
+    """Return the addresses of the other heads: those in the settings, and those learned in earlier
+    runs.
+    """
     known = list(settings.other_heads)
     for address in remembered_heads(runtime):
         if not any(address.is_same(one) for one in (settings.address, *known)):
@@ -81,7 +83,7 @@ class HeadAddresses:
             self._announce(link)
 
     def _added(self) -> list[str]:
-        """Return the addresses in the replicated state.
+        """Return the addresses of the heads that the log and the metadata database list.
 
         A head that is being removed is included while it votes: a majority may need it.
         """
@@ -96,7 +98,9 @@ class HeadAddresses:
         return [address for address in heads.values() if address]
 
     def _dial_back(self) -> None:
-        """Dial the heads that a restored grid knows by name only, once they have dialled us."""
+        """Connect back to heads that have connected to this one, if the grid lost their addresses
+        in a restore.
+        """
         unlocated = {one.name for one in self._namespace.heads() if one.wanted and not one.address}
         now = self._runtime.clock.seconds()
         for link, linked_at in self._heads_linked_at.items():
@@ -111,7 +115,9 @@ class HeadAddresses:
                     self._election.learn([Address.parse(link.peer_hello.address)])
 
     def _announce(self, link: Link) -> None:
-        """Send the list to a client that lacks it, unless this head may be out of date."""
+        """Send the heads' addresses to a client that lacks the current list, unless this head has
+        no vote or knows no leader, and so may be out of date.
+        """
         heads = self._roster.heads
         if heads == self._sent_to_clients[link]:
             return

@@ -39,7 +39,7 @@ class Followers:
     """Manages the other heads on behalf of the leader.
 
     :param address: the address of this head, whose certificate expires at `certificate_expires_ms`.
-    :param need_lead: raises NotLeader if this head is no longer the leader.
+    :param require_leadership: raises NotLeader if this head is no longer the leader.
     """
 
     def __init__(
@@ -121,7 +121,9 @@ class Followers:
                 )
 
     async def _record_addresses(self) -> None:
-        """Log the address of a head that has returned after a restore, so that all learn it."""
+        """Commit the address of a head that has returned after a restore, so that all nodes learn
+        it.
+        """
         reached = {member.name: address for member, address in self._election.linked()}
         reached[self._election.me.name] = self._address
         for head in self._namespace.heads():
@@ -234,7 +236,9 @@ class Followers:
         return [heads[name] for name in sorted(heads)]
 
     def lacking(self) -> dict[str, str]:
-        """Return a reason for each voting head that some live chunk servers have not joined."""
+        """Return a warning, by head name, for each voting head to which some live chunk servers are
+        not connected.
+        """
         lacking = {}
         for member, _ in self._election.linked():
             link = self._election.link_to(member)

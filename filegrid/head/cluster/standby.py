@@ -154,7 +154,9 @@ class Standby:
     # Periodic work.
 
     def claim(self) -> None:
-        """Request leadership if this head is preferred and has been caught up for long enough."""
+        """Request leadership if this head has a higher election priority than the leader, and has
+        been caught up with the log for long enough.
+        """
         if not self._settings.election.priority:
             return
         leader, log = self._election.leader, self._log

@@ -41,7 +41,8 @@ class _HealthNode:
 
 
 class HealthVerdicts:
-    """Acts on a verdict only if a majority of the health nodes have reported that opinion directly.
+    """Handles verdicts that the leader is unfit. A verdict takes effect only if a majority of the
+    health nodes have each confirmed it directly to this head.
 
     :param peers: the configured health nodes.
     :param probed: returns this head's response to a probe, without touching the disk.
@@ -90,7 +91,9 @@ class HealthVerdicts:
             self._opinions.hold(link.peer.name, None, self._runtime.clock.seconds())
 
     def _consider(self, verdict: wire.Event, now: float) -> None:
-        """Act on a verdict, at most once, if it concerns the current leader and epoch."""
+        """Pass a verdict that the leader is unfit to the election, at most once, if it concerns the
+        current leader and epoch and a majority of the health nodes agree.
+        """
         leadership = Member(verdict.node, verdict.incarnation), verdict.epoch
         verdict_key = (*leadership, verdict.at_ms)
         if verdict_key == self._acted_on or leadership != (

@@ -33,17 +33,19 @@ from filegrid.protocol.wire.health_pb2 import Event
 from filegrid.runtime import Runtime
 
 QUIET_SECONDS = 5.0
-"""How long a server must stay unneeded before it is drained. Uploads that were allocated to it
-before the drain may still send chunks.
+"""How long a draining server must hold no needed chunks before it is marked as drained. Uploads
+that were allocated to it before the drain may still send chunks.
 """
 
 MAX_UPLOADS = 1000
-"""The limit up to which the chunks of open uploads are counted."""
+"""The maximum number of unfinished uploads' chunks that a drain report counts per server."""
 
 SCAN_PAGE = 256
 
 RESUME_SECONDS = 60.0
-"""How long an interrupted count is kept for the client's retry to resume."""
+"""How long an interrupted count of a server's remaining chunks is kept, so that the client's retry
+can resume it.
+"""
 
 _EVENT_KINDS = {
     Standing.DRAINING: Event.KIND_DRAINING,
@@ -116,7 +118,9 @@ class Drainer(Worker):
         await self._changes.stop()
 
     def state(self, name: str) -> str:
-        """Return the state that the status shows. Being unreachable overrides draining."""
+        """Return the chunk server's state as the status shows it. A draining server that is
+        unreachable is shown as suspect or dead.
+        """
         standing = self._registry.standing(name)
         if self._roster.is_gone(name):
             return "drained"  # and already switched off
@@ -208,7 +212,9 @@ class Drainer(Worker):
         return holds_more or self._uploads(name, most=1) > 0
 
     def waiting(self, name: str) -> DrainRemainder:
-        """Return a server's remaining work and blockers, from the chunks evaluated so far."""
+        """Return the chunks that still have to leave a draining server, and the obstacles to that,
+        from the chunks checked so far.
+        """
         found = self._open(name)
         for one in self._held(name):
             found.chunks += one.chunks
@@ -234,7 +240,8 @@ class Drainer(Worker):
     # Estimating the remaining work.
 
     async def left(self, names: Sequence[str]) -> list[DrainRemainder]:
-        """Return the remaining work and blockers for each server, if all of them were drained.
+        """Return the chunks that would have to leave each server, and the obstacles to that, if all
+        of `names` were drained.
 
         This scans all their chunks page by page. If the client times out, its retry resumes the
         scan.

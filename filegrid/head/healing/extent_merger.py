@@ -54,9 +54,10 @@ _log = Logger()
 
 
 class ExtentMerger(Worker):
-    """Merges extents during one term.
+    """Merges the extents of appended files into whole chunks, on the leader.
 
-    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
+    :param ends: called with the error of a failed task, to stop the head if the metadata database
+        is corrupt.
     """
 
     def __init__(

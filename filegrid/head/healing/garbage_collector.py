@@ -38,7 +38,9 @@ an overloaded core (R5).
 """
 
 FIRST_COPIED = 1024
-"""The initial number of chunks copied to find those past their grace period. It grows fourfold."""
+"""The number of chunk ids that :func:`unreferenced_since` copies at first. It grows fourfold until
+the copy is long enough.
+"""
 
 SAMPLE_CHUNKS = 4096
 """The sample size for estimates of the space that will be reclaimed."""
@@ -153,7 +155,9 @@ class GarbageCollector(Worker):
             await self._runtime.sleep(0)
 
     def release_held_back(self) -> None:
-        """Allow the chunks now held back to be deleted. Later ones are counted separately."""
+        """Allow the deletion of the unreferenced chunks that are waiting for an operator's
+        confirmation. Chunks found later are not covered.
+        """
         self._confirmed_until = self._runtime.clock.seconds() - self._grace_seconds
 
     def _past_grace(self) -> list[ChunkId]:
@@ -163,7 +167,9 @@ class GarbageCollector(Worker):
         return unreferenced_since(strays, until) + unreferenced_since(forgettable, until)
 
     def _can_go(self, chunk_id: ChunkId) -> bool:
-        """Return whether a live server holds the chunk, or all servers are up and none holds it."""
+        """Return whether garbage collection can proceed for a chunk: either a live server holds it,
+        or all servers are up and none holds it.
+        """
         if chunk_id in self._redundancy.forgettable:
             return self._all_servers_available()
         return bool(self._live_holders(chunk_id))
@@ -202,7 +208,9 @@ class GarbageCollector(Worker):
         return rule
 
     def _waits(self) -> list[float]:
-        """Return the grace time left for the oldest and the newest released chunk."""
+        """Return the seconds until the oldest and the newest chunk of a removed file may be
+        deleted.
+        """
         strays, now = self._redundancy.strays, self._runtime.clock.seconds()
         found = []
         for known in (strays.values(), reversed(strays.values())):

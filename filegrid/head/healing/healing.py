@@ -28,7 +28,8 @@ FORGET_BATCH = 1024
 class Healing:
     """The repair, pruning, garbage collection, drain and rebalancing workers of one term.
 
-    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
+    :param ends: called with the error of a failed task, to stop the head if the metadata database
+        is corrupt.
     :param propose: commits a command.
     :param tell: records an event.
     """
@@ -79,7 +80,9 @@ class Healing:
             await self._propose(journal.Command(forget_released=gone))
 
     def work(self) -> Iterator[Work]:
-        """Yield the work in progress, with time estimates based on the bandwidth limits."""
+        """Yield the progress of each running repair, drain or rebalancing job, with time estimates
+        based on the bandwidth limits.
+        """
         redundancy = self._fleet.redundancy
         if deficits := redundancy.deficits:
             waits_for = self.repair.waits_for or self._lacks_servers()

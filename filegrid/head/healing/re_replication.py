@@ -25,13 +25,13 @@ from filegrid.runtime import Runtime
 
 COPIES_PER_ORDER = 256
 ORDER_BYTES = 128 * 1024 * 1024
-"""The size at which an order is closed after its current chunk. A lost response then wastes only a
-few seconds of work.
+"""The total chunk size at which one copy request to a server is full. A lost response then wastes
+only a few seconds of work.
 """
 
 COPY_SECONDS = 120.0
-"""The timeout of an order, on top of the time that the bandwidth limit requires. After it, the
-copies are retried on the same or another server.
+"""The timeout of a copy request, on top of the time that the bandwidth limit requires. After it,
+the copies are retried on the same or another server.
 """
 
 BURST_SECONDS = 1.0
@@ -43,9 +43,10 @@ _log = Logger()
 
 
 class Repairer(Worker):
-    """Plans copies on each tick, and sends the orders to the chunk servers.
+    """Plans re-replication on each tick, and sends the copy requests to the chunk servers.
 
-    :param ends: called with the errors of tasks that read the state, to decide if they are fatal.
+    :param ends: called with the error of a failed task, to stop the head if the metadata database
+        is corrupt.
     :param mib_per_second: each server's read and write limit for repair; 0 means no limit.
     :ivar running: the target server of each copy in flight, by chunk.
     :ivar work: the outstanding copies and remaining budget of each live server.
@@ -99,7 +100,9 @@ class Repairer(Worker):
         return ""
 
     def tick(self) -> None:
-        """Order the copies that are due, but only after all servers have reported (R18)."""
+        """Start re-replicating the chunks that are due, but only after all servers have reported
+        their chunks (R18).
+        """
         redundancy = self._redundancy
         deficits, moves, together = redundancy.deficits, redundancy.moves, redundancy.together
         now = self._runtime.clock.seconds()
@@ -148,7 +151,7 @@ class Repairer(Worker):
         return self.work.setdefault(name, RepairBudget())
 
     def begin(self, copies: Iterable[PlannedCopy], *, planned: bool = False) -> None:
-        """Send the orders for these copies.
+        """Ask the target servers to make these chunk copies.
 
         :param planned: whether the plan has already charged them to the servers' budgets.
         """
@@ -221,7 +224,7 @@ class Repairer(Worker):
 
 
 def _batches(copies: list[PlannedCopy]) -> Iterator[list[PlannedCopy]]:
-    """Split copies into orders that are limited in number and size."""
+    """Split chunk copies into batches, each limited in number of copies and in bytes."""
     batch: list[PlannedCopy] = []
     size = 0
     for copy in copies:

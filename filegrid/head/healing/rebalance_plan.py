@@ -18,7 +18,7 @@ class ServerUsage:
     """A server's disk usage, including the moves in flight to and from it.
 
     :ivar held_bytes: the size of its chunks.
-    :ivar room_bytes: its usable capacity, which is `held_bytes` plus its free space.
+    :ivar usable_bytes: its usable capacity, which is `held_bytes` plus its free space.
     """
 
     name: str
@@ -48,12 +48,14 @@ class RebalancePlan:
 
     @property
     def even(self) -> bool:
-        """Whether every server's usage is within the band."""
+        """Whether every server's disk usage is within the allowed distance of the mean."""
         return all(abs(one.use - self.mean) <= self._band for one in self._usages.values())
 
     @property
     def bytes_left(self) -> int:
-        """The number of bytes that must move to bring every server within the band."""
+        """The number of bytes that must move to bring every server's disk usage within the allowed
+        distance of the mean.
+        """
         over = sum(
             max(0.0, one.use - self.mean - self._band) * one.usable_bytes
             for one in self._usages.values()

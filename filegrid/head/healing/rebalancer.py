@@ -141,9 +141,10 @@ class Rebalancer(Worker):
             self._move_some(plan, now)
 
     def _lacks_replicas(self) -> bool:
-        """Return whether any chunk can be repaired.
+        """Return whether any under-replicated chunk can be repaired now.
 
-        Chunks that no server or every server holds cannot be, and must not block rebalancing.
+        A chunk that no server or every server holds cannot be repaired, and must not block
+        rebalancing.
         """
         servers = len(self._capacity.candidates())
         return any(0 < left < servers for left, _, _ in self._redundancy.deficits.groups())

@@ -26,7 +26,9 @@ OUTSTANDING_BYTES = 512 * 1024 * 1024
 """The maximum size of a server's outstanding copies. They run even if they become unnecessary."""
 
 MAX_EXAMINED = 20_000
-"""The maximum number of deficits examined per tick. Most are in flight or not yet due."""
+"""The maximum number of under-replicated chunks examined per tick. Most are already being copied or
+not yet due.
+"""
 
 MAX_TRIED = 256
 """The maximum number of deficits for which a target is sought per tick, ten times a second. With
@@ -71,11 +73,11 @@ class RepairBudget:
         )
 
     def read(self, deficit: Deficit) -> None:
-        """Charge this server for being the source of a copy."""
+        """Deduct a chunk copy from this server's read budget, as the source of the copy."""
         self.read_bytes -= _cost(deficit)
 
     def write(self, deficit: Deficit) -> None:
-        """Charge this server for being the target of a copy."""
+        """Deduct a chunk copy from this server's write budget, as the target of the copy."""
         self.write_bytes -= _cost(deficit)
         self.copies += 1
         self.outstanding_bytes += deficit.record.chunk.length
@@ -193,7 +195,9 @@ class _Targets:
     def choose(
         self, deficit: Deficit, racks: Mapping[str, str], exclude: Collection[str]
     ) -> str | None:
-        """Return a target's name, "" if all suitable servers are busy, or None if none suits."""
+        """Return the server that should receive a chunk's new replica, "" if all suitable servers
+        are busy, or None if no server is suitable.
+        """
         length = deficit.record.chunk.length
         here = deficit.holders
         used = {racks.get(name, "") for name in here}

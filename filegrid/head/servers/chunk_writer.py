@@ -27,8 +27,10 @@ MAX_ATTEMPTS = 3
 """Attempts to write one chunk. Each uses a new id (R15) and avoids the servers that failed."""
 
 AVOID_SECONDS = 10.0
-"""How long a server gets no batches after it failed one. If too few servers remain, no batches are
-sent at all: their chunks could not be published, and would take up space until collected."""
+"""How long the head sends no batches of chunks to a server that failed to store one. If too few
+servers remain, no batches are sent at all: their chunks could not be published, and would take up
+space until collected.
+"""
 
 BATCH_SILENCE_SECONDS = 8.0
 """A batch fails on a server that makes no progress for this long."""

@@ -31,10 +31,14 @@ from filegrid.protocol.wire import replication_pb2 as wire
 from filegrid.runtime import Runtime
 
 HOLD_SECONDS = 1.0
-"""How long most servers must be silent before a transfer. A rebooting switch soon returns."""
+"""How long most chunk servers must be unreachable before the leader transfers leadership. The delay
+allows for a switch that reboots.
+"""
 
 MAX_HOLD_SECONDS = 16.0
-"""The upper limit of that delay, during which writes are blocked."""
+"""The limit to which `HOLD_SECONDS` grows after repeated losses of leadership. Writes are blocked
+during the delay.
+"""
 
 SERVER_TIMEOUT_SECONDS = 1.0
 """The timeout for a chunk server's response."""
@@ -99,7 +103,9 @@ class ConnectivityMonitor(Worker):
         await self._tasks.stop()
 
     def housekeep(self) -> None:
-        """Start a transfer if most chunk servers have been unreachable for long enough."""
+        """Start transferring leadership if most chunk servers have been unreachable for long
+        enough.
+        """
         now = self._runtime.clock.seconds()
         if not self._is_cut_off():
             self._cut_off_since = None
@@ -110,7 +116,9 @@ class ConnectivityMonitor(Worker):
             self._tasks.begin(self._hand_over_to_best())
 
     async def require_connectivity(self, member: Member) -> None:
-        """Raise Unavailable if `member` reaches so few chunk servers that it would hand back."""
+        """Raise Unavailable if head `member` reaches at most half as many chunk servers as this
+        head, since it would transfer leadership back.
+        """
         theirs = await self._reached_by(member)
         if theirs is not None and 2 * theirs <= self._live_count():
             raise Unavailable("this head can reach too few chunk servers", member.name)

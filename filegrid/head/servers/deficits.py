@@ -60,7 +60,9 @@ class Deficit:
 
     @property
     def short(self) -> bool:
-        """Whether replicas are missing even when those on draining servers are counted."""
+        """Whether the chunk has fewer replicas than it requires, even counting those on draining
+        servers.
+        """
         return len(self.sources) < self.record.scheme.replicas
 
     @property
@@ -82,7 +84,7 @@ class DrainBacklog(NamedTuple):
 
 
 class Deficits(Mapping[ChunkId, Deficit]):
-    """Deficits by chunk id, iterated from the most urgent to the least.
+    """The under-replicated chunks by id, iterated from the most urgent repair to the least.
 
     :ivar bytes: the total size of the chunks, counting each once.
     """
@@ -133,12 +135,16 @@ class Deficits(Mapping[ChunkId, Deficit]):
             yield left, sum(map(len, waiting)), min(one.since for one in first)
 
     def held(self, name: str) -> DrainBacklog:
-        """Return the totals for a draining server, without iterating over its chunks."""
+        """Return the number and size of the queued chunks on a draining server, without iterating
+        over them.
+        """
         wanted = +self._leaving[name]
         return DrainBacklog(wanted.total(), self._leaving_bytes[name], max(wanted, default=0))
 
     def put(self, deficit: Deficit) -> None:
-        """Add or update a deficit. It keeps its position unless its urgency changes."""
+        """Add or update an under-replicated chunk. It keeps its position in the repair queue unless
+        its urgency changes.
+        """
         chunk_id, urgency = deficit.record.chunk.id, deficit.urgency
         if self._urgency.get(chunk_id, urgency) != urgency:
             self.drop(chunk_id)
@@ -166,7 +172,7 @@ class Deficits(Mapping[ChunkId, Deficit]):
             self._leaving_bytes[name] += sign * length
 
     def postpone(self, chunk_id: ChunkId, now: float) -> None:
-        """Delay a chunk after a failed copy, and move it behind the equally urgent ones."""
+        """Postpone a chunk's repair, and move it behind the equally urgent chunks."""
         deficit = self.find(chunk_id)
         if deficit is not None:
             self.drop(chunk_id)

@@ -31,7 +31,7 @@ class Fleet:
     :ivar registry: the logged facts about servers: their racks, and which are being drained.
     :ivar locations: the replicas that each server holds.
     :ivar redundancy: the chunks with too few or too many replicas.
-    :ivar restraint: delays repair when many servers vanish at once.
+    :ivar repair_delay: delays repair when many servers vanish at once.
     """
 
     roster: Roster
@@ -50,9 +50,10 @@ class Fleet:
         *,
         max_gap_seconds: float,
     ) -> Fleet:
-        """Create a fleet from the logged servers. Everything else comes from their reports.
+        """Create the head's view of the chunk servers that the log lists. Their replicas and load
+        come later, from their reports.
 
-        :param most_gap_seconds: passed to :class:`.liveness.Liveness`.
+        :param max_gap_seconds: passed to :class:`.liveness.Liveness`.
         """
         liveness = Liveness(
             suspect_seconds=settings.chunk.suspect_seconds,

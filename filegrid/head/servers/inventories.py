@@ -26,7 +26,9 @@ core.
 PAGE_SECONDS = 30.0
 
 MAX_REST_SECONDS = 0.5
-"""The cap on the work time charged for one page, in case the process was paused meanwhile."""
+"""The most working time that the throttle attributes to one inventory page, in case the process was
+paused meanwhile.
+"""
 
 _log = Logger()
 
@@ -107,7 +109,9 @@ class InventoryReader:
             await self._throttle(begun_at)
 
     async def _throttle(self, begun_at: float) -> None:
-        """Sleep as long as this page took, plus the time charged by concurrent inventories."""
+        """Sleep as long as an inventory page took to process, plus the sleep that concurrent
+        inventories still owe, so that all use at most half of the head's time.
+        """
         now = self._runtime.clock.seconds()
         worked_seconds = min(now - begun_at, MAX_REST_SECONDS)
         self._resume_at = max(now, self._resume_at + worked_seconds) + worked_seconds

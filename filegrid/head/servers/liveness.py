@@ -38,7 +38,7 @@ class Liveness:
 
     :param suspect_seconds: the silence after which a server is suspect.
     :param dead_seconds: the silence after which a server is dead.
-    :param most_gap_seconds: the longest normal interval between evaluations. Any excess means that
+    :param max_gap_seconds: the longest normal interval between evaluations. Any excess means that
         the head itself was paused, and does not count as a server's silence (R18).
     """
 
@@ -61,7 +61,9 @@ class Liveness:
         return now - self._records[name].heard_at
 
     def begin(self, now: float, names: Iterable[str]) -> None:
-        """Reset all states to suspect, giving each server the full timeout to join (R18)."""
+        """Mark all chunk servers as suspect when a term starts, giving each the full timeout to
+        connect (R18).
+        """
         before = self._records
         self._records = {name: _Record(now, False, State.SUSPECT) for name in names}
         for name, record in self._records.items():

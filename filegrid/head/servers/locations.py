@@ -84,7 +84,8 @@ class Locations:
     # Full inventories, which arrive page by page.
 
     def begin_report(self, name: str) -> set[ChunkId]:
-        """Start an inventory. Replicas that it omits are dropped, unless they are added meanwhile.
+        """Start reading a server's full list of chunks. Known replicas that the list omits are
+        forgotten, unless the server reports them as added meanwhile.
 
         :returns: the set of ids added meanwhile, to pass to :meth:`end_report`.
         """

@@ -20,7 +20,9 @@ SPARE_FRACTION = 0.02
 
 
 def has_room(left_bytes: int, capacity_bytes: int) -> bool:
-    """Return whether `left_bytes` of free space still covers the server's reserve."""
+    """Return whether `left_bytes` of free space is at least the share of a server's capacity that
+    is reserved for repair and removal.
+    """
     return left_bytes >= capacity_bytes * SPARE_FRACTION
 
 
@@ -42,7 +44,9 @@ class Candidate:
         return self.free_bytes / (1 + self.transfers)
 
     def apart(self) -> Candidate:
-        """Return a copy in a rack of its own, for spreading replicas by host instead of by rack."""
+        """Return a copy of this candidate whose rack is its own name, so that placement spreads
+        replicas by host instead of by rack.
+        """
         return replace(self, rack=self.name)
 
 

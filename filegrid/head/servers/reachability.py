@@ -45,7 +45,9 @@ TIMEOUT_SECONDS = 15.0
 """The timeout of a check, which exceeds the servers' own connection timeout."""
 
 MAX_INVESTIGATIONS = 64
-"""The maximum number of concurrent investigations. Clients repeat reports that are dropped."""
+"""The maximum number of clients' failure reports that are verified at once. Clients repeat reports
+that are dropped.
+"""
 
 SLOW_SECONDS = 1.0
 """A connection that takes longer than this is slow. Clients use the same threshold."""
@@ -121,7 +123,7 @@ class ReachabilityMonitor(Worker):
     # Checks between chunk servers.
 
     def housekeep(self) -> None:
-        """Start the checks that are due."""
+        """Ask each chunk server that is due for a connectivity check which peers it can reach."""
         now = self._runtime.clock.seconds()
         live = [server for server in self._roster if self._is_live(server.name)]
         names = {server.name for server in live}

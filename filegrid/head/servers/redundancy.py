@@ -46,7 +46,7 @@ MAX_FAST_CHECKS = 2048
 """The maximum number of new chunks that the fast path checks per slice, in a few milliseconds."""
 
 _ALL = "all"
-"""The key of the full scan."""
+"""The key that identifies the scan of all chunks in the scan queue."""
 
 
 class _NewChunk(NamedTuple):
@@ -123,11 +123,13 @@ class RedundancyTracker:
 
     @property
     def settled(self) -> bool:
-        """Whether all queued chunks and scans are evaluated, not counting very recent chunks."""
+        """Whether the replicas of all queued chunks have been checked and no scan is pending. Very
+        recent chunks do not count.
+        """
         return not self._due and not self._scans
 
     def touch(self, chunk_ids: Iterable[bytes]) -> None:
-        """Queue these chunks for evaluation."""
+        """Queue these chunks for a check of their replica counts."""
         self._due.update(dict.fromkeys(map(ChunkId, chunk_ids)))
 
     def arrived(self, chunk_ids: Iterable[bytes]) -> None:
@@ -162,7 +164,9 @@ class RedundancyTracker:
                 self._new[chunk.id] = _NewChunk(new.since, chunk, scheme)
 
     def written_off(self, chunk_ids: Iterable[bytes]) -> None:
-        """Queue chunks that the log has forgotten, so that they are dropped here too."""
+        """Queue deleted chunks whose tombstones have left the metadata database, so that this
+        tracker drops them too.
+        """
         self.touch(one for one in map(ChunkId, chunk_ids) if one in self.forgettable)
 
     def condemn(self, name: str, chunk_ids: Iterable[bytes]) -> None:
@@ -185,11 +189,15 @@ class RedundancyTracker:
         self.evaluate()
 
     def end(self) -> None:
-        """Stop recording deficits when leadership ends: an unreported replica may exist (R18)."""
+        """Stop recording under-replicated chunks when leadership ends, because this head may not
+        know of every replica (R18).
+        """
         self._all_reported = False
 
     def refresh_racks(self) -> None:
-        """Re-evaluate rack spread if the number of available racks has changed enough to matter."""
+        """Recheck the chunks' spread across racks if the grid has gone from one available rack to
+        several, or back.
+        """
         if self._spread.refresh_racks():
             self.recheck_spread()
 
@@ -266,7 +274,7 @@ class RedundancyTracker:
         )
 
     def evaluate(self, *, include_new: bool = False) -> None:
-        """Evaluate queued chunks for one short time slice.
+        """Compare the required and reported replicas of queued chunks, for one short time slice.
 
         :param include_new: include very recent chunks, for a caller that needs an up-to-date
             result.
@@ -437,7 +445,7 @@ class RedundancyTracker:
 
 
 def _pager(page: Callable[[bytes], tuple[list[ChunkId], ChunkId | None]]) -> Pager:
-    """Keep the cursor for a function that returns the ids after a cursor and the next cursor."""
+    """Wrap a cursor-based paging function as a :data:`Pager`, which remembers its own cursor."""
     after = b""
 
     def advance() -> tuple[list[ChunkId], bool]:

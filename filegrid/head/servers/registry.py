@@ -26,7 +26,9 @@ class ServerRegistry:
         self.refresh()
 
     def refresh(self) -> list[str]:
-        """Reload the records, and return the servers whose standing or rack has changed."""
+        """Reload the chunk server records, and return the servers whose drain state or rack has
+        changed.
+        """
         before, self._servers = self._servers, {one.name: one for one in self._namespace.servers()}
         self.racks = {name: one.rack for name, one in self._servers.items()}
         self.leaving = frozenset(

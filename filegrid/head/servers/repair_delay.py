@@ -63,11 +63,11 @@ class RepairDelay:
             self._until = now + self._wait_seconds
 
     def returned(self, name: str) -> None:
-        """End the delay if one of the vanished servers has returned."""
+        """End the repair delay if `name` is one of the servers whose failure caused it."""
         if self._died_at.pop(name, None) is not None:
             self._until = 0.0
 
     def go(self) -> None:
-        """End the delay at an operator's request."""
+        """End the repair delay at an operator's request."""
         self._died_at.clear()
         self._until = 0.0

@@ -138,8 +138,8 @@ class _Block:
         self._set_codes(codes)
 
     def _set_ids(self, ids: Sequence[ChunkId], first: ChunkId, last: ChunkId) -> None:
-        """Store the ids under the prefix of `first` and `last`, which also bound pending
-        inserts.
+        """Store the ids without the common prefix of `first` and `last`, the lowest and highest ids
+        that the block holds or is about to receive.
         """
         cut = min(_common_prefix(first, last), CHUNK_ID_BYTES - 1)
         self._prefix, self._id_bytes = first[:cut], CHUNK_ID_BYTES - cut
@@ -312,7 +312,9 @@ class _Block:
         return found
 
     def split(self, *, are_filled: bool) -> list[_Block]:
-        """Split into as few blocks as possible: full ones if `are_filled`, else of equal size."""
+        """Split this block into as few blocks as possible: full ones if `are_filled`, otherwise of
+        equal size.
+        """
         ids, codes = self.ids(), self._all_codes()
         size = MAX_ROWS if are_filled else -(-len(ids) // -(-len(ids) // MAX_ROWS))
         return [

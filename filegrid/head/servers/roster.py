@@ -102,7 +102,7 @@ class Roster:
 
     @property
     def accounted(self) -> bool:
-        """Whether every server has reported, is dead, or was stopped cleanly.
+        """Whether every chunk server has reported its chunks, is dead, or was stopped cleanly.
 
         This is enough for creating replicas. Removing them requires :attr:`complete`.
         """
@@ -173,7 +173,9 @@ class Roster:
 
     @property
     def refused(self) -> dict[str, str]:
-        """The servers refused because they have obeyed a newer leader, with each one's error."""
+        """The error for each chunk server that was refused because it has seen a later epoch or
+        lineage than this leader's.
+        """
         return self._leadership.refused if self._leadership is not None else {}
 
     def complain(self, name: str, reporter: str, reason: str) -> None:
@@ -233,7 +235,9 @@ class Roster:
                 self._watch(server, self._leadership)
 
     def follow(self) -> None:
-        """Stop giving orders, because this head is no longer the leader."""
+        """Stop sending heartbeats and commands to the chunk servers, because this head is no longer
+        the leader.
+        """
         self._leadership = None
         self._record_event = _discard_event
         self._redundancy.end()
@@ -302,7 +306,7 @@ class Roster:
         return frame_pb2.Done()
 
     def _refuse_newer_epoch(self, name: str, hello: frame_pb2.Hello) -> None:
-        """Refuse a server that has obeyed a newer leader.
+        """Refuse a chunk server that has seen a later epoch or lineage than this leader's.
 
         Unless a newer leader has been elected meanwhile, the heads' disks must have been rolled
         back.
@@ -421,7 +425,9 @@ class Roster:
         )
 
     async def _learn_inventory(self, server: ServerRecord) -> None:
-        """Read a server's inventory, and again in this epoch if this head is the leader (R17)."""
+        """Read a server's full list of chunks, and confirm it in the current epoch if this head is
+        the leader (R17).
+        """
         if server.is_reading_inventory:
             return  # the running read repeats until it is current
         server.is_reading_inventory = True
@@ -493,7 +499,8 @@ class Roster:
         return {server.name: server.rack for server in self}
 
     def order(self, server: ServerRecord) -> wire.Order:
-        """Return the fencing token that every order to this server carries.
+        """Return the fencing token that the leader's commands to this chunk server carry, with
+        which the server rejects former leaders.
 
         :raises NotLeader: if this head is no longer the leader.
         """

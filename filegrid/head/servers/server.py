@@ -14,7 +14,7 @@ class ServerRecord:
 
     :ivar reported: whether this head has read its full inventory in its own epoch.
     :ivar listed: whether its inventory and all later changes have arrived over the current link.
-    :ivar is_asked: whether its inventory is being read now.
+    :ivar is_reading_inventory: whether its inventory is being read now.
     :ivar fenced: whether it has stored this leader's epoch, and so rejects older leaders (R13).
     :ivar has_ticket_keys: whether it has answered a heartbeat that carried ticket secrets.
     :ivar link: the link over which it joined, or None if that is down.

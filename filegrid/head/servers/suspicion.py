@@ -58,7 +58,9 @@ class _Record:
 
 
 class Suspicion:
-    """The evidence against each server, which lasts for one leader's term."""
+    """The failure reports and corruption counts of each chunk server, kept for one leader's
+    term.
+    """
 
     def __init__(self) -> None:
         self._records: dict[str, _Record] = {}
