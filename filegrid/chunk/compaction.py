@@ -19,9 +19,9 @@ average, one byte is then moved for each byte freed.
 """
 
 MAX_DEAD_FRACTION = 0.1
-"""The fraction of a full segment that may be dead while removed chunks occupy more than the free
-space. A user who deletes files from a full disk wants the space back, even if up to nine bytes are
-moved for each byte freed.
+"""The fraction of a full segment that removed records may occupy before the segment is compacted,
+if all removed records together exceed the disk's free space. A user who deletes files from a full
+disk wants the space back, even if up to nine bytes are moved for each byte freed.
 """
 
 

@@ -84,7 +84,9 @@ class DiskMonitor:
         await waiter
 
     async def _shared_check(self) -> None:
-        """Finish the check even if all callers cancel, so that a disk is never half reattached."""
+        """Check the server's only disk and wake the waiting callers. The check finishes even if
+        they all cancel, so that a disk is never half reattached.
+        """
         (volume,) = self._volumes
         self._is_checking = True
         try:

@@ -1,4 +1,5 @@
-"""The fence: the highest (lineage, epoch) from which this chunk server accepted an order (R13).
+"""The fence: the highest leader epoch, with its lineage, from which this chunk server has accepted
+an order such as a copy or a deletion. Orders from earlier leaders are rejected (R13).
 
 The file has this big-endian layout:
 
@@ -67,7 +68,8 @@ class Fence:
         self._stored = self.highest = _decode(content, self._path)
 
     def admit(self, lineage: int, epoch: Epoch) -> bool:
-        """Accept an order, and reject orders from earlier epochs from now on.
+        """Accept an order from the leader of `epoch`, and reject orders from earlier epochs from
+        now on.
 
         :returns: whether :meth:`store` must be called before the order runs.
         :raises StaleEpoch: if an order from a later epoch was already accepted.
@@ -84,7 +86,7 @@ class Fence:
         return self.highest != self._stored
 
     def store(self) -> None:
-        """Make the highest accepted epoch durable. This call blocks.
+        """Write the highest accepted leader epoch to the fence file and sync it. This call blocks.
 
         :raises NoSpace: if the disk is full.
         :raises DiskFailed: if the write failed. The order must not run.

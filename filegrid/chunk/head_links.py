@@ -200,7 +200,9 @@ class _ChangeReporter:
         self._schedule_send()
 
     def begin(self) -> None:
-        """Drop pending changes before joining, since the head will fetch the full inventory."""
+        """Drop unsent change reports before registering with a head, which will fetch the full
+        inventory.
+        """
         self._pending.clear()
 
     def start(self) -> None:
@@ -214,7 +216,9 @@ class _ChangeReporter:
             self._soon.cancel()
 
     def reschedule(self) -> None:
-        """Schedule the pending changes again, without the follower delay if this is the leader."""
+        """Restart the timer for unsent change reports, with no delay if the head is now the
+        leader.
+        """
         self._cancel_timer()
         self._schedule_send()
 

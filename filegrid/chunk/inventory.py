@@ -74,8 +74,8 @@ class Inventory:
         return chunk
 
     def set_lost_disks(self, count: int) -> None:
-        """Report the number of lost disks: before their chunks are removed, and after they
-        return.
+        """Report the number of unavailable disks to the heads. Call this before removing a lost
+        disk's chunks from the inventory, and after adding them back.
         """
         if count != self.lost_disks:
             self.lost_disks = count

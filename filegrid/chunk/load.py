@@ -116,7 +116,7 @@ class Meter:
         self._disk_bytes += disk_bytes
 
     def read(self) -> None:
-        """Update the rates."""
+        """Recompute the network, disk and CPU usage since the previous measurement."""
         now = self._clock.seconds()
         elapsed = now - self._since
         if elapsed < MIN_INTERVAL_SECONDS:

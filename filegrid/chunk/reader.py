@@ -39,7 +39,7 @@ class ChunkReader:
         self._reopen = reopen
 
     def pread(self, length: int, offset: int) -> bytes:
-        """Read up to `length` bytes without verifying them. Only the last read of a chunk is short.
+        """Read `length` bytes without verifying them, or fewer if the chunk ends first.
 
         :raises IntegrityError: if the file is truncated or partly unreadable.
         :raises DiskFailed: if the disk failed, which does not imply that the chunk is damaged.

@@ -76,7 +76,9 @@ _MAX_DESCRIPTION_BYTES = 8192
 """The same limit as for a chunk file's header page, since a description contains a path."""
 
 _FIRST_READ_BYTES = 512
-"""Enough to read a record's prefix and, unless its path is long, its description."""
+"""The size of the first read of a record: enough for its fixed fields and, unless the file's path
+is long, its chunk header.
+"""
 
 _SEARCH_BYTES = 64 * 1024
 """The read size when searching for the next record. An unreadable range is skipped."""
@@ -148,7 +150,7 @@ class Record:
 
 
 def describe(header: wire.ChunkHeader) -> bytes:
-    """Serialize a chunk header as a record's description.
+    """Serialize a chunk header for the description field of a segment record.
 
     :raises InvalidRequest: if the header is too long.
     """
@@ -288,7 +290,9 @@ def decode_removed(data: bytes) -> Iterator[tuple[bytes, int]]:
 def _read_description(
     key: bytes, wanted: bytes, file: Source, offset: int, most_bytes: int
 ) -> tuple[bytes, int, int] | None:
-    """Return the description, length and group at `offset`, or None if they are damaged."""
+    """Return the serialized chunk header, chunk length and group commit number of the record at
+    `offset`, or None if the record is damaged.
+    """
     data = read(file, _FIRST_READ_BYTES, offset)
     if len(data) < _FRONT_BYTES:
         return None

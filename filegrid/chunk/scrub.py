@@ -28,13 +28,17 @@ from filegrid.runtime import Runtime
 from filegrid.storage.disk import grid_errors
 
 PASS_FRACTION = 0.7
-"""The fraction of the deadline that a full pass takes without pauses."""
+"""The fraction of the scrub deadline that verifying every replica once takes without pauses."""
 
 LATE_FRACTION = 0.85
-"""After this fraction of the deadline, a replica is scrubbed even if the server is busy."""
+"""A replica that has waited this fraction of the scrub deadline is verified even if the server is
+busy.
+"""
 
 MAX_SPEEDUP = 10
-"""The highest multiple of the normal rate. A server that was down for weeks must still serve."""
+"""The maximum factor by which an overdue scrub exceeds its normal read rate. A server that was down
+for weeks must still serve clients.
+"""
 
 BUSY_TRANSFERS = 4
 """The number of active transfers at which the server counts as busy."""
@@ -44,7 +48,9 @@ SEEK_BYTES = 256 * 1024
 
 MIN_TICK_SECONDS = 0.05
 MAX_TICK_SECONDS = 1.0
-"""The longest tick interval. With a longer one, the scrub would pause too late under load."""
+"""The longest interval between scrub steps. With a longer one, the scrub would pause too late under
+load.
+"""
 
 RETRY_SECONDS = 30.0
 """The delay before the scrub restarts after a database or disk error."""

@@ -114,7 +114,7 @@ def _end(disk: Disk, segment: Segment, entries: list[Entry], size: int) -> None:
 
 
 def end(segment: Segment, file: File, entries: Iterable[Entry]) -> None:
-    """Write the index. No records may be appended afterwards."""
+    """Finish a segment by writing its index. No records may be appended afterwards."""
     index = record.encode_index(segment.key, entries, segment.end)
     file.pwrite([index], segment.end)
     file.datasync()
@@ -175,9 +175,10 @@ class _ErrorTrackingFile:
 
 
 def _scan(segment: Segment, file: Source, size: int) -> list[Entry]:
-    """Scan the records, and set :attr:`Segment.end` to the end of the last intact one.
+    """Scan a segment that has no index, and set :attr:`Segment.end` to the end of its last intact
+    record.
 
-    A group is written only after the previous one is synced, so a broken record in the last group
+    Records are synced in groups, each after the previous one, so a broken record in the last group
     is a torn write that was never acknowledged. Earlier damage affects only the records that it
     hits. Their chunk ids are unreadable, so the heads see those replicas as missing.
     """

@@ -30,11 +30,13 @@ SEGMENT_BYTES = 64 * 1024 * 1024
 """The size of a full segment. It bounds both the scan at startup and one compaction."""
 
 MAX_GROUP_BYTES = 8 * 1024 * 1024
-"""The most data per sync. With more, the first chunk of a group waits noticeably for the last."""
+"""The maximum data in one group commit. With more, the first chunk waits noticeably for the
+last.
+"""
 
 SHORT_BYTES = 32 * 1024
-"""If the records of a group average less than this, they are joined into one buffer, which is
-faster than writing many small ones.
+"""If the records of a group commit average fewer bytes than this, they are joined into one buffer,
+which is faster than writing many small ones.
 """
 
 _NAME = re.compile("[0-9a-f]{16}")
@@ -148,8 +150,8 @@ class Segments:
         return place
 
     def open(self, chunk_id: ChunkId) -> tuple[File, Segment, Entry]:
-        """Open a chunk's segment. If compaction moves the chunk, reads of this file come up
-        short.
+        """Open a chunk's segment file. If compaction later moves the chunk and truncates the file,
+        reads return fewer bytes than requested.
         """
         while True:
             where, entry = self.place(chunk_id)
@@ -316,7 +318,9 @@ class Segments:
         return where, entries
 
     def _writable_segment(self) -> tuple[Segment, File]:
-        """Return the segment for the next group, creating one if necessary."""
+        """Return the segment to append to and its open file, creating a new segment if
+        necessary.
+        """
         if self._active is not None and self._file is not None:
             if self._active.end < self._segment_bytes and _is_readable(self._file):
                 return self._active, self._file

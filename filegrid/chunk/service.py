@@ -211,7 +211,8 @@ class ChunkServer:
     # Requests from heads. Each order runs only after it has passed the fence (R13).
 
     async def _check_order(self, order: wire.Order) -> None:
-        """Pass an order through the fence, and make the fence durable.
+        """Check that a head's order comes from the newest known leader, and write that leader's
+        epoch to disk.
 
         :raises StaleEpoch: if the order is from a former leader or for another run of this server.
         """
@@ -224,11 +225,12 @@ class ChunkServer:
             await self._runtime.threads.lane("fence").run(self._fence.store)
 
     async def _check_read_only_order(self, order: wire.Order) -> None:
-        """Pass a read-only order through the fence, even if the fence cannot be stored.
+        """Check that a read-only order comes from the newest known leader, even if that leader's
+        epoch cannot be written to disk.
 
-        On a read-only disk, for example, this run still rejects older leaders, and the next run
-        reports its inventory again. The server reports itself as unwritable, so the leader removes
-        no other replica on the strength of ours (R17).
+        On a read-only disk, for example, this process still rejects older leaders, and after a
+        restart it reports its inventory again. The server reports itself as unwritable, so the
+        leader does not count its replicas when removing surplus ones elsewhere (R17).
         """
         try:
             await self._check_order(order)
@@ -251,7 +253,9 @@ class ChunkServer:
         return self._load()
 
     async def _update_ticket_keys(self, keys: TicketKeys) -> None:
-        """Apply new ticket keys. If storing them fails, the next heartbeat retries."""
+        """Apply the leader's keys for verifying access tickets. If writing them to disk fails, the
+        next heartbeat retries.
+        """
         if self._tickets.learn(keys):
             try:
                 await self._runtime.threads.lane("fence").run(self._tickets.store)

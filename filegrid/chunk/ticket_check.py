@@ -1,9 +1,9 @@
 """Access control for chunks: if the grid has grants, clients need a ticket to read or write.
 
-:mod:`filegrid.auth.tickets` describes tickets. The keys that verify them arrive with the leader's
-    heartbeats and are stored in a file, so that a server that starts while no head is up still
-    enforces them. The file is a header page (:mod:`filegrid.storage.header`) with the magic
-    ``FGticket``, containing ``TicketKeys`` from ``values.proto``.
+Tickets are described in :mod:`filegrid.auth.tickets`. The keys that verify them arrive with the
+leader's heartbeats and are stored in a file, so that a server that starts while no head is up still
+enforces them. The file is a header page (:mod:`filegrid.storage.header`) with the magic
+``FGticket``, containing ``TicketKeys`` from ``values.proto``.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class TicketChecker:
 
     @property
     def is_closed(self) -> bool:
-        """Whether clients need tickets."""
+        """Whether clients must present an access ticket to read or write chunks."""
         return bool(self._keys)
 
     # Ticket keys.
@@ -78,7 +78,8 @@ class TicketChecker:
         self._stored = self._keys = _decode(content, self._path)
 
     def learn(self, keys: TicketKeys) -> bool:
-        """Apply the leader's keys. If they contain no secrets, tickets are not required.
+        """Apply the leader's keys for verifying access tickets. If there are none, tickets are not
+        required.
 
         :returns: whether :meth:`store` must be called.
         """

@@ -293,7 +293,9 @@ class Transfers:
             reading.addBoth(lambda _: reader.close())
 
     async def _send_short(self, caller: Caller, request: wire.ReadChunk, chunk: Chunk) -> None:
-        """Send a short read with the response, without a thread if the data is cached."""
+        """Send a read of at most ``SHORT_BYTES`` together with the response, without a worker
+        thread if the data is in the page cache.
+        """
         found: list[Bytes] = []
         reader = self._open_files.get(chunk.id) if request.without_digests else None
         if reader is not None:
@@ -310,7 +312,9 @@ class Transfers:
         caller.attach([memoryview(data) for data in found])
 
     async def _read_short(self, request: wire.ReadChunk, chunk: Chunk) -> tuple[bytes, list[Bytes]]:
-        """Read in a thread. This must finish even if cancelled, to cache or close the file."""
+        """Read the requested ranges in a worker thread. This must finish even if the request is
+        cancelled, so that the open file is cached or closed.
+        """
         run = self._runtime.threads.run
         reader, digests, found = await run(self._open_and_read, request, chunk)
         self._open_files.keep(reader)
@@ -393,7 +397,9 @@ class Transfers:
         )
 
     async def _verify_for(self, caller: Caller, chunks: Sequence[Chunk]) -> list[GridError | None]:
-        """Verify replicas, serializing client requests because they load the disk heavily."""
+        """Verify replicas for a caller. Requests that are not from a head run one at a time,
+        because they load the disk heavily.
+        """
         if caller.peer.role is Role.HEAD:
             return await self.verify(chunks)
         await self._verifying.acquire()

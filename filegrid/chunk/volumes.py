@@ -110,7 +110,9 @@ class Volumes:
         return gone
 
     def changed(self, change: wire.Changes) -> None:
-        """Update the map after an inventory change."""
+        """Update the map from chunks to disks after chunks were added to or removed from the
+        inventory.
+        """
         for ref in change.added:
             added = ChunkId(ref.id)
             volume = self._begun.pop(added)
@@ -128,11 +130,15 @@ class Volumes:
         return self._on(self._where.get(chunk_id) or self._begun.peek(chunk_id), chunk_id)
 
     def _store_last_written(self, chunk_id: ChunkId) -> Store:
-        """Return the store to which a chunk was last written, even if an older copy exists."""
+        """Return the chunk store of the disk to which a chunk was last written, even if another
+        disk has an older copy.
+        """
         return self._on(self._begun.peek(chunk_id) or self._where.get(chunk_id), chunk_id)
 
     def _store_for_removal(self, chunk_id: ChunkId) -> Store:
-        """Return the store from which to remove a chunk that is not in the inventory."""
+        """Return the chunk store of the disk that still has the file of a chunk that is not in the
+        inventory.
+        """
         volume = self._removing.pop(chunk_id)
         return (
             self._on(volume, chunk_id) if volume is not None else self._store_last_written(chunk_id)

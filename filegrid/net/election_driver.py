@@ -1,6 +1,7 @@
 """Run the leader election among the heads or the health nodes, over real links.
 
-:mod:`filegrid.election` holds the rules as a state machine. This module executes its effects.
+The rules are a state machine without I/O, in :mod:`filegrid.election`. This module performs the
+actions that it requests: sending messages, writing votes to disk and announcing role changes.
 """
 
 from __future__ import annotations
@@ -57,7 +58,9 @@ class Electorate(Protocol):
 
     @property
     def position(self) -> LogPosition:
-        """The end of this node's durable log, never beyond it. It is constant without a log."""
+        """The position of the last log entry that this node has synced to disk. It is constant on a
+        node without a log.
+        """
 
 
 class ElectionListener(Protocol):
@@ -70,7 +73,9 @@ class ElectionListener(Protocol):
     def follow(self, leader: Member, epoch: int) -> None: ...
 
     def hand_over_to(self, target: Member) -> None:
-        """Bring a preferred member's log up to date, then hand leadership over to it."""
+        """Bring the log of `target`, which is preferred as leader over this node, up to date, then
+        hand leadership over to it.
+        """
 
 
 class ElectionDriver:
@@ -165,11 +170,15 @@ class ElectionDriver:
         return self._runtime.clock.seconds() < self._serves_until
 
     def is_silent(self, member: Member) -> bool:
-        """Return whether a member has stopped granting the lease, which suggests that it hangs."""
+        """Return whether a member has stopped renewing this leader's lease, which suggests that it
+        hangs.
+        """
         return self._bully.is_silent(member, self._runtime.clock.seconds())
 
     def obeys(self, leader: Member, epoch: int) -> bool:
-        """Return whether this leader's log entries may be accepted and acknowledged."""
+        """Return whether this node may accept and acknowledge log entries from `leader` in
+        `epoch`.
+        """
         return self._bully.obeys(leader, epoch)
 
     def link_to(self, member: Member) -> Link | None:

@@ -73,7 +73,9 @@ class ReactorThreads:
         return self.measured("disk", run, work, *args)
 
     def lane(self, name: str) -> Threads:
-        """Return the lane with this name, creating it on first use."""
+        """Return the dedicated thread with this name, which runs its calls in order. It is created
+        on first use.
+        """
         if name not in self._lanes:
             self._lanes[name] = _Lane(self, name)
         return self._lanes[name]

@@ -43,7 +43,9 @@ class RevokedList:
             _log.error("could not load the certificate revocation list: {error}", error=error)
 
     def heard(self, link: Link, state: int) -> None:
-        """Fetch the leader's list over `link` if its `state` differs from that of our copy."""
+        """Fetch the leader's revocation list over `link` if its version number, `state`, differs
+        from that of this node's copy.
+        """
         known = (state, state) == (self._runtime.revocations.state, self._stored)
         if not known and not len(self._tasks):
             self._tasks.begin(self._fetch(link))

@@ -1,7 +1,7 @@
 """Emulate a head of release 0.1.0 by disabling the newer features of the current code.
 
-Such a head does not announce its release and never raises the log's feature level. It cannot reject
-a command: it treats an unknown one as a failure and continues. It rejects a database or log with a
+Such a head does not announce its release and never enables newer log features. It cannot reject a
+command: it treats an unknown one as a failure and continues. It rejects a database or log with a
 later format version, and ignores newer fields.
 """
 

@@ -362,7 +362,9 @@ class SimulatedGrid:
         return leader.node if leader is not None and isinstance(leader.node, Head) else None
 
     def coordinator(self) -> Machine | None:
-        """Return the machine of the health node that currently issues verdicts, or None."""
+        """Return the machine of the elected health node, which decides which nodes are faulty, or
+        None.
+        """
         for machine in self.health_nodes:
             if isinstance(machine.node, HealthNode) and machine.node.coordinates:
                 return machine

@@ -109,7 +109,7 @@ class World:
         return self.grid.clock.seconds()
 
     def set_pace(self) -> None:
-        """Apply the disk and network latencies that the seed drew."""
+        """Apply the disk and network latencies that were chosen at random for this run."""
         self.grid.work_seconds = self._work_seconds
         network = self.grid.network
         for here in network.host_names:
@@ -154,8 +154,8 @@ class World:
         return [one.node for one in self.grid.heads if isinstance(one.node, Head)]
 
     def all_heads_vote(self) -> bool:
-        """Return whether all heads are running and are committed voters in their current
-        incarnation.
+        """Return whether every head is running and is a voter, with its current data folder, in the
+        committed membership.
         """
         leader = self.grid.leading()
         if leader is None:

@@ -27,7 +27,9 @@ it.
 """
 
 HOP_STEP_SECONDS = 4.0
-"""Added to the timeout per downstream server, so that the nearest server times out first."""
+"""The extra timeout for each later server in a write pipeline, so that a hung server is detected
+first by its direct predecessor.
+"""
 
 MIN_FIRST_SECONDS = 15.0
 """The minimum timeout for the first server, which may be behind a slow network path."""

@@ -90,7 +90,9 @@ def methods_of(service: object) -> dict[str, Method]:
 
 
 def _marked(service: type) -> Iterator[tuple[str, str, frozenset[Role]]]:
-    """Yield each handler's method name, request and roles, including inherited marks."""
+    """Yield the method name, request name and allowed roles of each handler in a service class and
+    its base classes.
+    """
     for part in reversed(service.__mro__):
         for method, function in vars(part).items():
             for name, roles in getattr(function, _MARK, {}).items():

@@ -42,8 +42,8 @@ hundred KiB of TLS buffers.
 
 MAX_IDLE_PER_PEER = 64
 SPARE_SECONDS = 2.0
-"""How long further idle connections are kept, so that the next burst of transfers can reuse them. A
-handshake costs both ends more than a transfer of a few hundred KiB.
+"""How long idle connections beyond ``KEPT_PER_PEER`` are kept, so that the next burst of transfers
+can reuse them. A handshake costs both ends more than a transfer of a few hundred KiB.
 """
 
 MAX_HEADS = 32
@@ -294,7 +294,8 @@ class Diallers:
                     dialler.start()
 
     def _make_space(self) -> bool:
-        """Return whether another head fits, evicting a disconnected, discovered one if necessary.
+        """Return whether another head's address fits within ``MAX_HEADS``. If necessary, evict one
+        that is disconnected and is not in the configuration.
 
         Eviction is needed because any number of heads may be replaced during a process's lifetime.
         """

@@ -17,7 +17,9 @@ from filegrid.protocol.wire import frame_pb2 as wire
 from filegrid.trace import Trace
 
 SLOW_SECONDS = 0.01
-"""A faster call's timing breakdown is recorded only if the trace asks for all timings."""
+"""The timing breakdown of a call that takes less than this is recorded only if the trace asks for
+all timings.
+"""
 
 Answer = TypeVar("Answer", bound=Message)
 

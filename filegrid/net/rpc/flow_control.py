@@ -42,7 +42,7 @@ class SendGate:
             waiter.errback(error)
 
     async def passable(self) -> None:
-        """Wait until the gate is open.
+        """Wait until the consumer can take more data.
 
         :raises GridError: the error passed to :meth:`fail`.
         """

@@ -1,8 +1,8 @@
 """A link: a connection between two nodes that carries calls and data in both directions.
 
-:mod:`filegrid.protocol.connection` implements the protocol. This module adds the transport and the
-    connection's lifecycle. Outgoing calls are tracked by :class:`.PendingCalls`, and incoming calls
-    by :class:`.Dispatcher`.
+The protocol is implemented in :mod:`filegrid.protocol.connection`. This module adds the transport
+and the connection's lifecycle. Outgoing calls are tracked by :class:`.PendingCalls`, and incoming
+calls by :class:`.Dispatcher`.
 """
 
 from __future__ import annotations
@@ -152,7 +152,9 @@ class Link(TwistedProtocol):
 
     @property
     def is_worn(self) -> bool:
-        """Whether the link has carried so much data that it needs new keys."""
+        """Whether the link has carried ``MAX_KEY_BYTES`` in either direction and must be replaced
+        to get new TLS keys.
+        """
         return max(self._sent_bytes, self._received_bytes) >= MAX_KEY_BYTES
 
     @property
@@ -293,7 +295,9 @@ class Link(TwistedProtocol):
             self._outbox.flush_soon()
 
     def carry(self, producer: IPushProducer | None) -> None:
-        """Direct the transport's backpressure to `producer`, or back to the link's gate if None."""
+        """Make the transport pause and resume `producer` as its buffer fills and drains. With None,
+        it pauses the link's own senders again.
+        """
         assert self.transport is not None
         self.transport.unregisterProducer()
         self.gate.resumeProducing()  # the transport pauses the new producer if necessary

@@ -34,7 +34,9 @@ COPIED_BYTES = 8 * 1024
 """Smaller inputs are copied into OpenSSL, because sharing the buffer takes eight calls, not one."""
 
 VIEW_BYTES = SLAB_BYTES // 2
-"""Smaller outputs are copied out of the slab, so that retained data pins at most twice its size."""
+"""Decrypted data shorter than this is copied out of its pooled buffer, so that retained data pins
+at most twice its size.
+"""
 
 
 def _no_memory() -> MemoryError:
@@ -128,7 +130,9 @@ class NativeRecords(Records):
         self._incoming = incoming
 
     def _reason(self, count: int) -> SSL.Error | None:
-        """Return the error that ended the plaintext, or None if there was no error."""
+        """Return the TLS error for which SSL_read returned `count`, or None if it only needs more
+        input or the peer closed cleanly.
+        """
         if _lib.SSL_get_error(self._ssl, count) == _lib.SSL_ERROR_WANT_READ:
             return None  # the common case; an exception would cost more than the record
         try:
@@ -141,7 +145,8 @@ class NativeRecords(Records):
 
 
 def self_test() -> None:
-    """Use every private name once, on a connection that receives garbage.
+    """Check that the private APIs of pyOpenSSL and cryptography still work, by using each one on a
+    connection that receives garbage.
 
     :raises Exception: of any type, if the installed libraries no longer fit this module.
     """

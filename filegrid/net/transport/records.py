@@ -1,7 +1,7 @@
 """Encrypt and decrypt TLS records in memory, in batches.
 
-:class:`Records` uses only the public API of pyOpenSSL. It is the fallback for its faster subclass
-    in :mod:`filegrid.net.transport.native_records`.
+The class :class:`Records` uses only the public API of pyOpenSSL. It is the fallback for its faster
+subclass in :mod:`filegrid.net.transport.native_records`.
 """
 
 from __future__ import annotations
@@ -103,7 +103,8 @@ class Records:
         """Release the buffer that was passed to :meth:`feed`."""
 
     def decrypt(self, *, is_kept: bool = True) -> Iterator[Bytes]:
-        """Yield the plaintext of all fed bytes, in pieces of up to a slab.
+        """Yield the plaintext of the bytes passed to :meth:`feed`, in pieces of up to
+        ``SLAB_BYTES``.
 
         :param is_kept: whether the caller may hold a piece after it has asked for the next.
         :raises OpenSSL.SSL.Error: after the last good byte, if the peer violates TLS.
@@ -136,7 +137,9 @@ class Records:
         return True  # the public API cannot check without taking it
 
     def take_outgoing(self) -> memoryview:
-        """Return up to a slab of ciphertext for the peer; call it again until it is empty."""
+        """Return up to ``SLAB_BYTES`` of ciphertext for the peer. Call this again until the result
+        is empty.
+        """
         try:
             return memoryview(self.connection.bio_read(SLAB_BYTES))
         except SSL.WantReadError:

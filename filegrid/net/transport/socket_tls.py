@@ -1,9 +1,9 @@
 """A TLS transport that handles large pieces in single calls, with no copies and bounded buffers.
 
-:class:`TlsTransport` is the protocol of an underlying byte transport, and the transport of the
-    application protocol. TLS records are processed in memory
-    (:mod:`filegrid.net.transport.records`) and pass through the socket in batches
-    (:mod:`filegrid.net.transport.socket_io`). The byte transport may also be an in-memory pair.
+A :class:`TlsTransport` is the protocol of an underlying byte transport, and the transport of the
+application protocol. TLS records are processed in memory (:mod:`filegrid.net.transport.records`)
+and pass through the socket in batches (:mod:`filegrid.net.transport.socket_io`). The byte transport
+may also be an in-memory pair.
 """
 
 from __future__ import annotations

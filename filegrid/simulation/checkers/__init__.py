@@ -61,6 +61,6 @@ DRILLS = {
     "Prompt": StalledServerChecker,
     "Resumed": PowerLossChecker,
 }
-"""Checkers that inject a fault of their own into the recovered grid. A drill takes as long as the
-fault phase of a short run, so each run has only one.
+"""The drills: checkers that inject a fault of their own after the grid has recovered. A drill takes
+as long as the fault phase of a short run, so each run has only one.
 """

@@ -6,7 +6,9 @@ from filegrid.head.servers.connectivity import MAX_HOLD_SECONDS
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 10.0
-"""The time allowed in addition to the suspect timeout and the leader's longest hold time."""
+"""The time that a leader cut off from all chunk servers has to step down, in addition to the
+suspect timeout and ``MAX_HOLD_SECONDS``.
+"""
 
 STEADY_SECONDS = 5.0
 """How long the new leader must stay; more than the hold time of a head after its first

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 LOOK_SECONDS = 0.1
 MAX_SECONDS = 3.0
 MAX_LEASES = 2
-"""Lease periods allowed in addition, because votes wait for the previous leader's lease to
-expire.
+"""The lease periods that an election may take in addition to ``MAX_SECONDS``, because votes wait
+for the previous leader's lease to expire.
 """
 
 _Majority: TypeAlias = tuple[Head, ...]

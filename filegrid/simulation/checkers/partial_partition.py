@@ -9,9 +9,7 @@ from filegrid.errors import NoSpace, Unavailable
 from filegrid.simulation.checkers.checker import Checker
 
 MAX_SECONDS = 20.0
-"""The time limit for one write, in which each server but the last finds the next one
-unreachable.
-"""
+"""The time limit for writing one file while the chunk servers cannot reach each other."""
 
 TRIES = 5
 PAUSE_SECONDS = 2.5

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 MAX_TIMERS = 5000
 MAX_CONNECTIONS = 500
-"""The limits for the whole grid, under the heaviest faults."""
+"""The maximum number of open connections in the whole grid, even under the heaviest faults."""
 
 SETTLED_SECONDS = 3.0
 """The time allowed for releasing a client's resources after it has disconnected."""

@@ -19,7 +19,9 @@ if TYPE_CHECKING:
     from filegrid.simulation.world import World
 
 GROUP_START_BYTES = 48
-"""The number of bytes at the start of a log group in which any corruption loses the whole group."""
+"""The length of the header region of a group of log entries, in which any corruption loses the
+whole group.
+"""
 
 _NAMES = "SELECT * FROM nodes"
 _CHUNKS = "SELECT * FROM chunks WHERE content_id IN (SELECT content_id FROM nodes)"
@@ -69,7 +71,9 @@ class RestorableChecker(Checker):
         return f"with log entry {index} corrupted and entries from {needed} onward required"
 
     def _restored(self, disk: SimulatedDisk) -> _Known:
-        """Restore the disk as `filegrid restore` does, and return the resulting state."""
+        """Restore a head from this disk as `filegrid restore` does, and return its files, chunks
+        and unflushed inline data.
+        """
         header, _ = catch_up(disk, "/data")
         with closing(disk.database(f"/data/{STATE}")) as database:
             disk.copy_database(database, "/backup")

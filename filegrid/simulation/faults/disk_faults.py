@@ -29,7 +29,9 @@ from filegrid.simulation.world import World
 from filegrid.storage.data_folder import NODE_FILE
 
 FULL_BYTES = 260 * 1024 * 1024
-"""The capacity of a disk that holds little more than the reserve."""
+"""The capacity to which a fault shrinks a disk to make it full: little more than the space that a
+chunk server keeps free.
+"""
 
 ROLLBACK_DETECTION_SECONDS = 3.0
 """The time within which a restarted head contacts all heads that are readily reachable."""
@@ -38,9 +40,9 @@ ROLLBACK_DETECTION_SECONDS = 3.0
 class DiskFaultInjector:
     """The injector of disk faults. Each fault function returns whether it had any effect.
 
-    :ivar tell_wiped: called with the chunks of a disk that is wiped.
-    :ivar tell_rotten: called with the chunk of a replica that is corrupted.
-    :ivar tell_gone_back: called with the name of a chunk server whose disk is rolled back.
+    :ivar on_wiped: called with the chunks of a disk that is wiped.
+    :ivar on_corrupted: called with the chunk of a replica that is corrupted.
+    :ivar on_rolled_back: called with the name of a chunk server whose disk is rolled back.
     :ivar damaged_at: the time of the last corruption, keyed by server and chunk.
     :ivar emptied_at: the time at which each chunk server last lost the contents of its disks.
     :ivar outdated: heads whose disks were rolled back, and the deadline for detecting each
@@ -217,8 +219,8 @@ class DiskFaultInjector:
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _can_roll_back(self, machine: Machine) -> bool:
-        """Return whether all heads are healthy, connected voters and one knows this disk's
-        progress.
+        """Return whether a rollback of this head's disk would be detected: all heads are healthy,
+        connected voters, and another head has recorded its current log index and epoch.
         """
         heads, names = self._world.running_heads(), [one.name for one in self._grid.heads]
         node = machine.node
@@ -232,7 +234,7 @@ class DiskFaultInjector:
         )
 
     def _told_by(self, node: Head) -> list[DiskProgress]:
-        """Return each other head's record of this head's disk progress."""
+        """Return the log index and epoch that each other head has recorded for this head."""
         heads = self._world.running_heads()
         return [
             one._rollback.reported_progress(node._election.me) for one in heads if one is not node

@@ -82,7 +82,9 @@ class Operators:
         return await session.call(head_pb2.GetStatus(), head_pb2.Status)
 
     async def read_warnings(self, warnings: Iterable[str]) -> None:
-        """Discard unknown chunks if the grid advises it, because there are too many to collect."""
+        """Run `discard-unknown` if a status warning advises it, to delete chunks that the leader
+        has no record of and that are too many to collect automatically.
+        """
         if any("discard-unknown" in one for one in warnings):
             await self.client.discard_unknown()
 

@@ -62,7 +62,9 @@ class LinkConditions:
 
     @property
     def is_fair(self) -> bool:
-        """Whether a short message crosses this link quickly."""
+        """Whether the link is up, with a latency below ``SOON_SECONDS`` and a bandwidth of at least
+        ``MIN_BYTES_PER_SECOND``.
+        """
         return (
             not self.cut
             and self.latency_seconds < SOON_SECONDS
@@ -98,7 +100,7 @@ def _until_sent_again(lost_seconds: float) -> float:
 class Endpoint:
     """One end of a connection: a transport and its outgoing bytes in flight.
 
-    :param weather: the conditions of the link to the peer.
+    :param conditions: the latency, bandwidth and faults of the link to the peer.
     """
 
     peer: Endpoint

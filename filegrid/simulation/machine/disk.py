@@ -424,8 +424,8 @@ class SimulatedDisk:
 
     @contextmanager
     def looked_at(self) -> Iterator[None]:
-        """Suspend pending failures while a checker reads the disk, so that only the node meets
-        them.
+        """Suspend injected failures while an invariant checker reads the disk, so that they affect
+        only the node.
         """
         failures, self._failures = self._failures, defaultdict(deque)
         try:

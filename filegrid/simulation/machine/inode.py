@@ -42,10 +42,6 @@ class FileContent:
     As on Linux, data stays readable after a failed sync although it is not on disk. It is marked
     clean, so a later sync succeeds without writing it (Rebello et al., "Can Applications Recover
     from fsync Failures?", USENIX ATC 2020).
-
-    A failed sync leaves shown what the disk has not, as on Linux: it counts as written from then
-    on, so that a later sync succeeds and writes nothing of it (Rebello et al., "Can Applications
-    Recover from fsync Failures?", USENIX ATC 2020).
     """
 
     def __init__(self) -> None:

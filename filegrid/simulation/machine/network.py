@@ -51,7 +51,9 @@ class SimulatedNetwork:
         return found
 
     def hear_each_other(self, names: Sequence[str]) -> bool:
-        """Return whether short messages pass quickly between every pair of these hosts."""
+        """Return whether the links between all these hosts are up in both directions, with no
+        significant delay or throttling.
+        """
         return all(self.conditions(*way).is_fair for way in itertools.permutations(names, 2))
 
     def cut(self, source: str, target: str, *, both_ways: bool = True) -> None:

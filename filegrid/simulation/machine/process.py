@@ -115,7 +115,9 @@ class ProcessClock:
 
 
 class SimulatedThreads:
-    """A simulated thread pool that runs blocking calls after a delay. Each lane runs in order."""
+    """A simulated thread pool that runs blocking calls after a delay. Calls on one named thread (a
+    lane) run in order.
+    """
 
     def __init__(
         self, clock: IReactorTime, work_seconds: Callable[[], float] = lambda: WORK_SECONDS
