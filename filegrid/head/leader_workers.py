@@ -82,8 +82,8 @@ class LeaderWorkers:
             scheme=decode_scheme(settings.grid.replication),
             interval_seconds=settings.backup.interval_seconds,
             log_time_ms=term.log_time_ms,
-            take_back=collector.take_back,
-            tell=self.recorder.record,
+            delete_unreferenced=collector.take_back,
+            record_event=self.recorder.record,
         )
         self.merger = ExtentMerger(runtime, namespace, fleet, writer, ends=ends)
         self.flusher = InlineFlusher(

@@ -71,7 +71,7 @@ class HeadLog:
     :ivar moved: called whenever the position or the configuration changes.
     :ivar grown: called when new entries are ready to be replicated.
     :ivar followed: returns the index up to which no follower needs the log.
-    :ivar is_roomy: returns whether the disk has space to retain the log for lagging heads and for
+    :ivar has_ample_space: returns whether the disk can retain the log for lagging heads and for
         unflushed inline data.
     """
 

@@ -55,8 +55,8 @@ class ScheduledBackups(Worker):
     :param scheme: the redundancy of the backups' chunks.
     :param interval_seconds: the time between backups; 0 disables them.
     :param log_time_ms: returns the current log time.
-    :param take_back: deletes those of the given chunks that are unreferenced.
-    :param tell: records an event.
+    :param delete_unreferenced: deletes those of the given chunks that are unreferenced.
+    :param record_event: records an event.
     :ivar failure: the error of the last attempt; empty if it succeeded.
     """
 
@@ -73,8 +73,8 @@ class ScheduledBackups(Worker):
         scheme: RedundancyScheme,
         interval_seconds: int,
         log_time_ms: Callable[[], int],
-        take_back: Callable[[Sequence[ChunkId]], Awaitable[None]],
-        tell: Callable[[Event.Kind.ValueType, str, str], None],
+        delete_unreferenced: Callable[[Sequence[ChunkId]], Awaitable[None]],
+        record_event: Callable[[Event.Kind.ValueType, str, str], None],
     ) -> None:
         self.failure = ""
         self._runtime = runtime
@@ -87,8 +87,8 @@ class ScheduledBackups(Worker):
         self._scheme = scheme
         self._interval_ms = 1000 * interval_seconds
         self._log_time_ms = log_time_ms
-        self._take_back = take_back
-        self._record_event = tell
+        self._delete_unreferenced = delete_unreferenced
+        self._record_event = record_event
         self._next_attempt_ms = 0
         self._tasks = Tasks("storing a metadata backup in the grid")
 
@@ -154,7 +154,7 @@ class ScheduledBackups(Worker):
         await session.close()
         if unused:
             await self._runtime.sleep(REPORTED_SECONDS)
-            await self._take_back(unused)
+            await self._delete_unreferenced(unused)
 
     async def _publish(
         self, session: InternalSession, backup: Backup, tried: list[ChunkId]
