@@ -57,7 +57,7 @@ class HeadLinks(NoService):
     def __str__(self) -> str:
         return ", ".join(str(dialler.address) for dialler in self._diallers)
 
-    def away(self) -> list[str]:
+    def connection_errors(self) -> list[str]:
         """Return the address and the connection error of each unreachable head."""
         return [
             f"{dialler.address}: {dialler.trouble.what}"
@@ -94,7 +94,7 @@ class HeadLinks(NoService):
             if 2 * len(rejections) > len(troubles):  # the other heads would reject it too
                 raise rejections[0]
             if not retry_budget.left_seconds:
-                why = "; ".join(self.away())
+                why = "; ".join(self.connection_errors())
                 raise DeadlineExceeded(
                     f"no head can be reached ({why})", advice="check that the grid is running"
                 )

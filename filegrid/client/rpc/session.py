@@ -128,7 +128,8 @@ class Session:
         """Return an error that explains why no head is reachable, or None if one is."""
         if self._heads.best() is not None:
             return None
-        return Unavailable(f"no head can be reached ({'; '.join(self._heads.away())})")
+        errors = "; ".join(self._heads.connection_errors())
+        return Unavailable(f"no head can be reached ({errors})")
 
     def head_supports(self, level: int) -> bool:
         """Return whether the head that will be called next supports a feature level."""
@@ -432,10 +433,10 @@ class Session:
                 advice="check the current state before trying again",
             )
         if isinstance(error, NotLeader):
-            away = "; ".join(self._heads.away())
+            errors = "; ".join(self._heads.connection_errors())
             return DeadlineExceeded(
                 "the grid has no leader, so files cannot be read or changed "
-                f"({away or error.what})",
+                f"({errors or error.what})",
                 advice="a majority of the heads must be running with their data; start the "
                 "missing heads and see 'filegrid status'",
             )
