@@ -474,14 +474,14 @@ def _read_by_the_last_commit(patch: Patch) -> None:
 
 def _restarts_not_noticed(patch: Patch) -> None:
     """Send the commit index to a restarted head only with the next change."""
-    real = LogReplicator.serve
+    real = LogReplicator.set_followers
 
     def serve(sending: LogReplicator, members: Collection[Member]) -> None:
         for peer in sending._peers.values():
             peer.link = sending._link_to(peer.member)
         real(sending, members)
 
-    patch(LogReplicator, "serve", serve)
+    patch(LogReplicator, "set_followers", serve)
 
 
 def _old_disks_welcomed(patch: Patch) -> None:
