@@ -304,7 +304,7 @@ class Bully(Voter):
 
     def _hand_over(self, event: HandOver) -> None:
         self._release("it transferred leadership", event.target)
-        self._rest(self._timing.patience_seconds)
+        self._rest(self._timing.yield_seconds)
 
     # Following another leader
 
@@ -336,7 +336,7 @@ class Bully(Voter):
                 if self._now >= self._stands_at():
                     self._stand(insists=True)
             elif message.target is not None:
-                self._rest(self._timing.patience_seconds)
+                self._rest(self._timing.yield_seconds)
             else:
                 self._resigned = self._sender, message.epoch
 

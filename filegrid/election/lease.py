@@ -85,10 +85,10 @@ class Timing:
 
         That allows for the member's grant to end, and for its election and announcement.
         """
-        return self.spread_seconds + self.patience_seconds
+        return self.spread_seconds + self.yield_seconds
 
     @property
-    def patience_seconds(self) -> float:
+    def yield_seconds(self) -> float:
         """How long a member refrains from running for election after it has voted for another
         member, or after leadership was handed to another member.
         """

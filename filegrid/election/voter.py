@@ -85,7 +85,7 @@ class Voter:
         """The highest epoch in which this member has taken part. It never decreases."""
         return self._ballots.epoch
 
-    def obeys(self, leader: Member, epoch: int) -> bool:
+    def accepts_entries_from(self, leader: Member, epoch: int) -> bool:
         """Return whether entries from this leader may be appended and acknowledged.
 
         Check before writing them and again once they are durable, because a vote cast in between
@@ -159,7 +159,7 @@ class Voter:
             if self.state is not PASSIVE:
                 self._become(FOLLOWING)
             self.leader = None
-            self._rest(self._timing.patience_seconds)
+            self._rest(self._timing.yield_seconds)
             vote = Send(self._sender, Vote(message.epoch))
             self._out.append(self._ballots.store(Ballot(message.epoch, self._sender), [vote]))
 

@@ -43,7 +43,7 @@ class DiskSpace:
         self._checked_at = -math.inf
         self._tasks = Tasks("checking free disk space")
 
-    def turn(self) -> None:
+    def check_if_due(self) -> None:
         now = self._runtime.clock.seconds()
         if now - self._checked_at >= CHECK_SECONDS and not len(self._tasks):
             self._checked_at = now

@@ -47,7 +47,7 @@ class Expiry:
         self._capacity = capacity
         self._collector = collector
 
-    async def turn(self) -> None:
+    async def expire_due(self) -> None:
         """Expire the sessions and trash that are due, and apply changed folder policies.
 
         Expiry is measured in log time, the clock that log entries carry, not by this head's clock

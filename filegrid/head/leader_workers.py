@@ -124,11 +124,11 @@ class LeaderWorkers:
             self.tickets,
             self.watches,
             # Purging millions of trashed files takes minutes, and must not delay the jobs below.
-            Periodic(Tasks("expiring sessions and trash", ends), expiry.turn),
+            Periodic(Tasks("expiring sessions and trash", ends), expiry.expire_due),
             Periodic(
                 term.tasks,
                 term.other_heads.reconcile_voters,
                 term.upgrade.raise_level,
-                self.tickets.turn,
+                self.tickets.rotate_if_due,
             ),
         ]

@@ -466,7 +466,7 @@ class Head:
 
     def _housekeep(self) -> None:
         self._backups.expire()
-        self._disk_space.turn()
+        self._disk_space.check_if_due()
         self._preallocator.tick()
         self._revocation_enforcer.refresh()
         self._addresses.tick()

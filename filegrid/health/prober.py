@@ -80,7 +80,7 @@ class Prober:
         await self._diallers.stop()
         await self._tasks.stop()
 
-    def turn(self, probe: wire.Probe, leader: Member | None) -> None:
+    def send_probes(self, probe: wire.Probe, leader: Member | None) -> None:
         """Send `probe` to the reachable heads that have no probe outstanding.
 
         While the leader responds on time, standby heads are probed only on changes and
@@ -90,10 +90,10 @@ class Prober:
         links = [dialler.link for dialler in self._diallers if dialler.link is not None]
         asked = {link: self._asked.setdefault(link, _LastProbe()) for link in links if link.alive}
         leading = [link for link in asked if peer_member(link) == leader]
-        is_calm = bool(leading) and not asked[leading[0]].waits
+        leader_responds = bool(leading) and not asked[leading[0]].waits
         for link, last in asked.items():
-            is_quiet = last.probe == probe and now - last.at < REPEAT_SECONDS
-            if last.waits or (is_calm and is_quiet and link not in leading):
+            is_unchanged = last.probe == probe and now - last.at < REPEAT_SECONDS
+            if last.waits or (leader_responds and is_unchanged and link not in leading):
                 continue
             last.probe, last.at, last.waits = probe, now, True
             self._tasks.begin(self._ask(link, probe, last))

@@ -239,7 +239,7 @@ class HealthNode:
             self._record(wire.Event.KIND_ELECTION, leader.name, epoch)
         self._issue_due_verdict(now)
         probe = self._probe()
-        self._prober.turn(probe, self._recorded_term[0] if self._recorded_term else None)
+        self._prober.send_probes(probe, self._recorded_term[0] if self._recorded_term else None)
         self._broadcast(probe, now)
 
     def _broadcast(self, news: wire.Probe, now: float) -> None:

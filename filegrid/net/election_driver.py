@@ -175,11 +175,11 @@ class ElectionDriver:
         """
         return self._bully.is_silent(member, self._runtime.clock.seconds())
 
-    def obeys(self, leader: Member, epoch: int) -> bool:
+    def accepts_entries_from(self, leader: Member, epoch: int) -> bool:
         """Return whether this node may accept and acknowledge log entries from `leader` in
         `epoch`.
         """
-        return self._bully.obeys(leader, epoch)
+        return self._bully.accepts_entries_from(leader, epoch)
 
     def link_to(self, member: Member) -> Link | None:
         """Return the link to exactly this incarnation of a member, if it is up (R2)."""

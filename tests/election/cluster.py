@@ -269,7 +269,7 @@ class Node:
                 self.handle(Received(sender, message))
 
     def _take(self, sender: Member, epoch: int, log: Log) -> None:
-        if not self.bully.obeys(sender, epoch):
+        if not self.bully.accepts_entries_from(sender, epoch):
             return
         if self.log[: len(log)] != log:
             self._set_log(log)
@@ -277,7 +277,7 @@ class Node:
 
         def synced() -> None:
             self._set_stored_log(snapshot)
-            if self.bully.obeys(sender, epoch):
+            if self.bully.accepts_entries_from(sender, epoch):
                 member = self.cluster.node(sender.name).member
                 self.cluster.send(self, member, Acknowledged(epoch, len(log)))
 

@@ -298,7 +298,7 @@ class VotingTests(MemberTestCase):
         self.hear(A, Election(6, LOG, 0), 20.1)
         self.expect(Stored(Ballot(5, C)), 20.2, Send(C, Vote(5)))
         self.hear(C, request, 20.3, Send(C, Vote(5)))
-        self.assert_state(State.FOLLOWING, wake_at=20.0 + TIMING.patience_seconds)
+        self.assert_state(State.FOLLOWING, wake_at=20.0 + TIMING.yield_seconds)
 
     def test_once_an_epoch(self) -> None:
         """A member does not vote twice in an epoch, in an older epoch, or for a candidate with a
@@ -331,12 +331,12 @@ class VotingTests(MemberTestCase):
         self.hear(C, Coordinator(5, 1, 0), 20.0, Follow(C, 5))
         self.hear(C, Renewal(5, 2, 0), 20.0)
         self.hear(A, Renewal(3, 2, 0), 20.0, Send(A, Stale(4)))
-        self.assertTrue(self.bully.obeys(C, 5))
+        self.assertTrue(self.bully.accepts_entries_from(C, 5))
         self.expect(Configure(THREE), 21.0)
-        self.assertFalse(self.bully.obeys(C, 5))
+        self.assertFalse(self.bully.accepts_entries_from(C, 5))
         self.hear(C, Renewal(5, 3, 0), 22.0, Store(Ballot(5)))
         self.expect(Stored(Ballot(5)), 22.0, Follow(C, 5), Send(C, LeaseGrant(5, 3, 8.0)))
-        self.assertTrue(self.bully.obeys(C, 5))
+        self.assertTrue(self.bully.accepts_entries_from(C, 5))
 
     def test_votes_before_learning_that_it_is_a_voter(self) -> None:
         """A member that does not yet know that it is a voter still votes, since the candidate's log
@@ -442,7 +442,7 @@ class LeadingTests(MemberTestCase):
         self.hear(C, TransferLeadership(5, 1), 12.0, Transfer(C))
         stepped, release = StepDown(5, "it transferred leadership"), Release(5, C)
         self.expect(HandOver(C), 12.0, stepped, Send(A, release), Send(C, release))
-        self.assert_state(State.FOLLOWING, wake_at=12.0 + TIMING.patience_seconds)
+        self.assert_state(State.FOLLOWING, wake_at=12.0 + TIMING.yield_seconds)
         self.hear(C, VoteRequest(6, LOG), 12.1, Store(Ballot(6, C)))
 
     def test_loses_its_vote(self) -> None:
@@ -462,10 +462,10 @@ class FollowingTests(MemberTestCase):
         need no disk write (R5).
         """
         self.hear(C, Coordinator(5, 1, 0), 1.0, Store(Ballot(5)))
-        self.assertFalse(self.bully.obeys(C, 5))
+        self.assertFalse(self.bully.accepts_entries_from(C, 5))
         self.hear(C, Renewal(5, 2, 0), 1.5)
         self.expect(Stored(Ballot(5)), 2.0, Follow(C, 5), Send(C, LeaseGrant(5, 1, 8.0)))
-        self.assertTrue(self.bully.obeys(C, 5))
+        self.assertTrue(self.bully.accepts_entries_from(C, 5))
         self.hear(C, Renewal(5, 3, 0), 3.0, Send(C, LeaseGrant(5, 3, 8.0)))
         self.assert_state(State.FOLLOWING, wake_at=13.0)
 
@@ -473,17 +473,17 @@ class FollowingTests(MemberTestCase):
         """A leader of an older epoch gets a Stale reply and is not obeyed."""
         self.follow()
         self.hear(A, Renewal(4, 9, 0), 2.0, Send(A, Stale(5)))
-        self.assertFalse(self.bully.obeys(A, 4))
+        self.assertFalse(self.bully.accepts_entries_from(A, 4))
         self.assertEqual(self.bully.leader, C)
 
     def test_obeys_until_it_votes(self) -> None:
         """A follower stops acknowledging the old leader's entries as soon as it decides to vote."""
         self.follow()
         self.hear(A, VoteRequest(6, LOG), 11.0, Store(Ballot(6, A)))
-        self.assertFalse(self.bully.obeys(C, 5))
+        self.assertFalse(self.bully.accepts_entries_from(C, 5))
         self.expect(Stored(Ballot(6, A)), 11.0, Send(A, Vote(6)))
         self.hear(C, Renewal(5, 2, 0), 11.1, Send(C, Stale(6)))
-        self.assertFalse(self.bully.obeys(C, 5))
+        self.assertFalse(self.bully.accepts_entries_from(C, 5))
 
     def test_verdict(self) -> None:
         """A follower stops granting leases to a suspect leader in that epoch, and stands when the
@@ -532,7 +532,7 @@ class FollowingTests(MemberTestCase):
         self.hear(A, Release(5, A), 21.0)
         self.assert_state(State.FOLLOWING, wake_at=30.0)
         self.hear(C, Release(5, A), 21.0)
-        self.assert_state(State.FOLLOWING, wake_at=21.0 + TIMING.patience_seconds)
+        self.assert_state(State.FOLLOWING, wake_at=21.0 + TIMING.yield_seconds)
         self.hear(A, VoteRequest(6, LOG), 21.1, Store(Ballot(6, A)))
 
     def test_claims(self) -> None:

@@ -109,7 +109,7 @@ class TicketIssuer(Worker):
         keys, _ = self._load_keys()
         return keys.to_wire() if keys else None
 
-    async def turn(self) -> None:
+    async def rotate_if_due(self) -> None:
         """Start the next validity period of chunk access tickets if the current one is over."""
         if self._tickets_disabled:
             return

@@ -75,7 +75,9 @@ class Standby:
         )
         # Losing the link cancels its calls, but a write in progress must complete.
         answer = await shielded(
-            self._log.follow(request, lambda: self._election.obeys(sender, request.epoch))
+            self._log.follow(
+                request, lambda: self._election.accepts_entries_from(sender, request.epoch)
+            )
         )
         if answer.accepted:
             await self._receiver.drop()
@@ -87,7 +89,9 @@ class Standby:
     async def install_state(self, caller: Caller, request: wire.InstallState) -> wire.Appended:
         sender = peer_member(caller.link)
         return await shielded(
-            self._receiver.take(request, lambda: self._election.obeys(sender, request.epoch))
+            self._receiver.take(
+                request, lambda: self._election.accepts_entries_from(sender, request.epoch)
+            )
         )
 
     # Requests from clients.

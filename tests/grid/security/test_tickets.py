@@ -129,10 +129,10 @@ class FirstGrant(TicketsCase):
     def test_while_much_expires(self) -> None:
         """Tickets are issued after the first grant even while trash expiry is busy."""
 
-        async def turn(expiry: Expiry) -> None:
+        async def expire_due(expiry: Expiry) -> None:
             await Deferred()
 
-        self.patch(Expiry, "turn", turn)
+        self.patch(Expiry, "expire_due", expire_due)
         data = content(2 * CHUNK)
         self.put("/large", data)
         self.grid.advance(1)
