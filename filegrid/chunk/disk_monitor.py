@@ -73,7 +73,7 @@ class DiskMonitor:
         for volume in self._volumes:
             volume.close()
 
-    async def look(self) -> None:
+    async def refresh(self) -> None:
         """Refresh the status of a single-disk server. Concurrent callers share one check."""
         if len(self._volumes) > 1:
             return
@@ -195,7 +195,7 @@ class DiskMonitor:
             volume.last = DiskHealth(condition=Condition.LOST, trouble=str(error))
             return
         _log.warn("disk {path} is available again", path=volume.path)
-        self._volumes.came(volume, chunks)
+        self._volumes.register_chunks(volume, chunks)
         await self._restore(chunks)
         self._lost.discard(volume)
         self._inventory.set_lost_disks(len(self._lost))

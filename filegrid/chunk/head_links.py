@@ -104,7 +104,7 @@ class HeadLinks:
         """Also join heads that were added after this server was configured."""
         self._diallers.learn(map(Address.parse, addresses))
 
-    def leads(self, link: Link) -> None:
+    def set_leader(self, link: Link) -> None:
         """Mark the head on this link as the leader, which receives change reports without delay."""
         if self._leader is link:
             return

@@ -72,7 +72,7 @@ class Meter:
             self._clients -= 1
             self._expect_clients(CLIENT_IDLE_SECONDS)
 
-    def lent(self) -> None:
+    def record_local_read(self) -> None:
         """Record that a local client has started to read a chunk through a passed file
         descriptor.
         """

@@ -254,7 +254,7 @@ class Forwarder:
         """Apply the next server's backpressure to the source from now on."""
         self._brake = brake
         self._lever = BrakeHandle(brake)
-        self._link.carry(self._lever)
+        self._link.set_producer(self._lever)
         self._exchange.answer.addBoth(self._release)
 
     def write(self, piece: memoryview, *, last: bool, digest: bytes) -> None:
@@ -279,6 +279,6 @@ class Forwarder:
         """Stop applying backpressure once the next server has responded or failed."""
         if self._lever is not None and self._brake is not None:
             if self._link.alive:
-                self._link.carry(None)
+                self._link.set_producer(None)
             self._brake.release(self._lever)
         return result

@@ -242,14 +242,14 @@ class ChunkServer:
     @answers(HEADS, wire.Heartbeat)
     async def _heartbeat(self, caller: Caller, request: wire.Heartbeat) -> wire.Load:
         await self._check_read_only_order(request.order)
-        self._heads.leads(caller.link)
+        self._heads.set_leader(caller.link)
         self._heads.learn(request.heads)
         remember_heads(self._runtime, request.heads)
         if request.HasField("revoked"):
             self._revoked.heard(caller.link, request.revoked)
         if request.HasField("tickets"):
             await self._update_ticket_keys(request.tickets)
-        await self._disks.look()
+        await self._disks.refresh()
         return self._load()
 
     async def _update_ticket_keys(self, keys: TicketKeys) -> None:

@@ -57,7 +57,7 @@ class TicketChecker:
         self._refusals: dict[tuple[str, str], float] = {}
 
     @property
-    def is_closed(self) -> bool:
+    def requires_tickets(self) -> bool:
         """Whether clients must present an access ticket to read or write chunks."""
         return bool(self._keys)
 

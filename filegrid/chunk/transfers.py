@@ -362,7 +362,7 @@ class Transfers:
                 chunk.id.hex(),
             )
         if not for_repair:
-            self._meter.lent()
+            self._meter.record_local_read()
         return reader.lend(lending)
 
     @answers(READERS, wire.InspectChunks)

@@ -81,13 +81,13 @@ class Volumes:
                         path=volume.path,
                         trouble=volume.last.trouble,
                     )
-                self.came(volume, chunks)
+                self.register_chunks(volume, chunks)
                 found += chunks
         return found
 
     # The map from chunks to disks. These methods do not block, and run on the reactor thread.
 
-    def came(self, volume: Volume, chunks: Sequence[Chunk]) -> None:
+    def register_chunks(self, volume: Volume, chunks: Sequence[Chunk]) -> None:
         """Register the chunks of a newly attached disk.
 
         Some may have been re-replicated to another disk of this server meanwhile. Those copies were

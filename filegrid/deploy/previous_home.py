@@ -133,7 +133,7 @@ class PreviousHome:
         ]
         for checker in checkers:
             checker.load()
-        return any(checker.is_closed for checker in checkers)
+        return any(checker.requires_tickets for checker in checkers)
 
     def chunk_folders(self, home: Path) -> list[Path]:
         """Return all chunk folders of the new grid. Call this after :meth:`copy_chunks`."""

@@ -74,12 +74,12 @@ class Renewal:
     def start(self) -> None:
         self._loop.start()
 
-    async def stop(self, patience_seconds: float = 0) -> None:
+    async def stop(self, wait_seconds: float = 0) -> None:
         """Stop, after waiting up to the given time for a renewal in progress."""
         self._loop.stop()
-        if patience_seconds and len(self._tasks):
+        if wait_seconds and len(self._tasks):
             finishing = Deferred.fromCoroutine(self._tasks.finish())
-            finishing.addTimeout(patience_seconds, self._runtime.clock)
+            finishing.addTimeout(wait_seconds, self._runtime.clock)
             finishing.addErrback(lambda _: None)
             await finishing
         await self._tasks.stop()

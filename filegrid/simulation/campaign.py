@@ -101,7 +101,7 @@ class Campaign:
             shared=SharedFiles(),
             trees=SharedTrees(),
         )
-        self._strikes = schedule_faults(scenario, seed)
+        self._faults = schedule_faults(scenario, seed)
         self._working: list[Deferred[None]] = []
         self._next_probe = 0.0
         self._checkers: list[Checker] = []
@@ -147,8 +147,8 @@ class Campaign:
         self._working = [Deferred.fromCoroutine(one.work()) for one in self.actors]
         for one in self._working:
             one.addErrback(self.world.failed)
-        for strike in self._strikes:
-            self.grid.clock.callLater(strike.at, self.injector.strike, strike)
+        for fault in self._faults:
+            self.grid.clock.callLater(fault.at, self.injector.inject, fault)
 
     def _add_actors(self) -> None:
         world, scenario, actors = self.world, self.scenario, self.actors
@@ -168,8 +168,8 @@ class Campaign:
     def finish(self) -> None:
         """Clear all faults, wait for the grid to recover, and run the final checks."""
         # Clearing the faults restarts 0.1.0 heads, which would forget whose disk was rolled back.
-        self.pass_time(self.world.calm_seconds, self.injector.control.may_inject)
-        self.world.calm = True
+        self.pass_time(self.world.recovery_seconds, self.injector.control.may_inject)
+        self.world.recovering = True
         self.injector.heal()
         for actor in self.actors:
             actor.stopping = True
@@ -200,15 +200,19 @@ class Campaign:
         :raises InvariantViolation: if an invariant does not hold.
         """
         clock, event = self.grid.clock, self.world.trace.event
-        looks = [one.look for one in self._checkers if type(one).look is not Checker.look]
+        checks = [
+            one.after_event
+            for one in self._checkers
+            if type(one).after_event is not Checker.after_event
+        ]
         end = clock.seconds() + seconds
         while (at := clock.next_at) <= end and not until():
             clock.advance_to(at)
             event(at)
             nodes = [machine.node for machine in self.grid.heads]
             leading = [node for node in nodes if isinstance(node, Head) and node.leads]
-            for look in looks:
-                look(leading)
+            for check in checks:
+                check(leading)
             if self.world.failures:
                 self.world.failures[0].raiseException()
             if at >= self._next_probe:
@@ -222,10 +226,10 @@ class Campaign:
         """Advance the clock until the coroutine ends, and return its result or raise its error."""
         outcome: list[Any] = []
         Deferred.fromCoroutine(work).addBoth(outcome.append)
-        self.pass_time(2 * self.world.calm_seconds, lambda: bool(outcome))
+        self.pass_time(2 * self.world.recovery_seconds, lambda: bool(outcome))
         if not outcome:
             raise InvariantViolation(
-                RECOVERY_INVARIANT, f"no answer in {2 * self.world.calm_seconds:g} s"
+                RECOVERY_INVARIANT, f"no answer in {2 * self.world.recovery_seconds:g} s"
             )
         if isinstance(outcome[0], Failure):
             if outcome[0].check(GridError):

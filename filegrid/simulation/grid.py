@@ -220,7 +220,7 @@ class Machine:
 
     def mend_disk(self) -> None:
         assert self._threads is not None
-        self._threads.go_on()
+        self._threads.unhang()
 
     def forget(self) -> None:
         """Mark the disk as empty, so that a chunk server is initialized again at its next start."""

@@ -24,7 +24,7 @@ from filegrid.simulation.grid import SIMULATED_SIZES, Machine, SimulatedGrid
 from filegrid.simulation.trace import Trace
 from filegrid.simulation.violation import InvariantViolation
 
-CALM_SECONDS = 180.0
+RECOVERY_SECONDS = 180.0
 """The time after the fault phase within which the grid must recover completely."""
 
 LATENCY_SECONDS = 0.0002
@@ -59,8 +59,8 @@ RECOVERY_INVARIANT = "the grid heals once its troubles are over"
 class World:
     """A grid built from a scenario and a seed.
 
-    :ivar calm: whether the fault phase is over, so that no new fault or operation starts.
-    :ivar calm_seconds: the time that the grid has to heal after the fault phase.
+    :ivar recovering: whether the fault phase is over, so that no new fault or operation starts.
+    :ivar recovery_seconds: the time that the grid has to heal after the fault phase.
     :ivar client_names: the network hosts of the clients, which faults can cut off.
     :ivar failures: unexpected errors of background tasks. The first one ends the run.
     """
@@ -91,8 +91,8 @@ class World:
         for machine in self.grid.heads:
             machine.is_first_release = scenario.is_first_release
         self.trace = Trace(self.grid.clock.seconds)
-        self.calm = False
-        self.calm_seconds = CALM_SECONDS
+        self.recovering = False
+        self.recovery_seconds = RECOVERY_SECONDS
         self.client_names: list[str] = []
         self.failures: list[Failure] = []
         self._capacity_bytes = self.rng("disks").choice((LARGE_BYTES, SMALL_BYTES))
@@ -142,11 +142,12 @@ class World:
         self, trouble: str, condition: Callable[[], bool | Awaitable[bool]]
     ) -> None:
         """Wait until `condition` is true, and raise a violation if the recovery time runs out."""
-        end = self.seconds + self.calm_seconds
+        end = self.seconds + self.recovery_seconds
         while not (found := condition()) or not (found is True or await found):
             if self.seconds > end:
                 raise InvariantViolation(
-                    RECOVERY_INVARIANT, f"{self.calm_seconds:g} s after the fault phase, {trouble}"
+                    RECOVERY_INVARIANT,
+                    f"{self.recovery_seconds:g} s after the fault phase, {trouble}",
                 )
             await self.sleep(0.25)
 

@@ -64,6 +64,6 @@ class PaceTests(SynchronousTestCase):
     def test_passed_descriptor_counts_as_client(self) -> None:
         """Passing a file descriptor counts as client activity, since its reads are not visible."""
         pace = RepairThrottle(self.runtime, self.meter, FAST)
-        self.meter.lent()
+        self.meter.record_local_read()
         self.clock.advance(LOCAL_READ_SECONDS / 2)
         self.assertGreater(self.seconds(pace, MIB), MIB / YIELDING_BYTES_PER_SECOND / 2)

@@ -114,7 +114,7 @@ class ComingBack(SynchronousTestCase):
     def test_before_it_is_removed(self) -> None:
         """A pending removal deletes the intended replica, not the one that returned since."""
         inventory = Inventory([CHUNK])
-        self.volumes.came(self.new, [CHUNK])
+        self.volumes.register_chunks(self.new, [CHUNK])
         inventory.listen(self.volumes.changed)
         inventory.remove(CHUNK.id)
         self.find_again(inventory)

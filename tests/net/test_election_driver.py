@@ -188,12 +188,12 @@ class CouncilTests(unittest.SynchronousTestCase):
         self.threads.stepped = True
         self.election_driver.handle(Received(B, Coordinator(7, 1, 0)))
         self.assertEqual(self.said, [])
-        self.assertFalse(self.election_driver.obeys(B, 7))
+        self.assertFalse(self.election_driver.accepts_entries_from(B, 7))
         self.threads.step("ballot")
         self.assertEqual(self.messages(LeaseGrant), [(B, Ballot(7))])
-        self.assertTrue(self.election_driver.obeys(B, 7))
-        self.assertFalse(self.election_driver.obeys(C, 7))
-        self.assertFalse(self.election_driver.obeys(B, 6))
+        self.assertTrue(self.election_driver.accepts_entries_from(B, 7))
+        self.assertFalse(self.election_driver.accepts_entries_from(C, 7))
+        self.assertFalse(self.election_driver.accepts_entries_from(B, 6))
         self.assertEqual(self.part.told, [("follow", "head-2", 7)])
 
     def test_disk_fails(self) -> None:

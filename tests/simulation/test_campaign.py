@@ -101,7 +101,7 @@ class FaultSchedules(SynchronousTestCase):
             for turn in range(8):
                 if not campaign.injector.applied[kind]:
                     whom = (number + turn) % 5 / 5
-                    campaign.injector.strike(
+                    campaign.injector.inject(
                         ScheduledFault(
                             number=number, at=0, kind=kind, whom=whom, seconds=0.5, amount=0.4
                         )
@@ -129,7 +129,7 @@ class OldDisks(SynchronousTestCase):
             actor.stopping = True  # a rollback needs a fully committed log
         campaign.pass_time(3)
         for whom in heads:
-            campaign.injector.strike(
+            campaign.injector.inject(
                 ScheduledFault(number=1, at=0, kind="old-head", whom=whom, seconds=3, amount=0)
             )
         self.assertEqual(campaign.injector.applied["old-head"], len(heads))

@@ -15,7 +15,7 @@ MAX_SEEDS = 200
 on chance.
 """
 
-CALM_SECONDS = 60.0
+RECOVERY_SECONDS = 60.0
 """The time allowed for recovery: a third of the default, and three times what a grid without bugs
 needs.
 """
@@ -28,7 +28,7 @@ class Found(SynchronousTestCase):
 def _found(bug: Planted) -> Callable[[Found], None]:
     def test(self: Found) -> None:
         bug.plant(self.patch)
-        self.patch(world, "CALM_SECONDS", CALM_SECONDS)
+        self.patch(world, "RECOVERY_SECONDS", RECOVERY_SECONDS)
         seeds = range(bug.first_seed, bug.first_seed + MAX_SEEDS)
         results = (Campaign(bug.scenario, seed).run() for seed in seeds)
         found = next((result for result in results if not result.ok), None)

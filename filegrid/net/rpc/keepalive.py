@@ -49,7 +49,7 @@ class Keepalive:
         not waiting for it.
     :param lost: called once, with the duration of the silence in seconds.
     :ivar heard: whether anything was received since the last tick.
-    :ivar said: whether anything was sent since the last tick.
+    :ivar sent: whether anything was sent since the last tick.
     """
 
     def __init__(
@@ -62,7 +62,7 @@ class Keepalive:
         lost: Callable[[float], None],
         is_needed: Callable[[], bool] = lambda: True,
     ) -> None:
-        self.heard = self.said = True
+        self.heard = self.sent = True
         self._clock = clock
         self._interval_seconds = interval_seconds
         self._ask = ask
@@ -76,7 +76,7 @@ class Keepalive:
     def start(self) -> None:
         """Start the timer, unless it is already running."""
         if self._timer is None:
-            self.heard = self.said = True
+            self.heard = self.sent = True
             self._silent_intervals = 0
             self._wait()
 
@@ -101,7 +101,7 @@ class Keepalive:
         if self._silent_intervals == MAX_SILENT_INTERVALS:
             self._lost(MAX_SILENT_INTERVALS * self._interval_seconds)
             return
-        if not (self.heard and self.said):
+        if not (self.heard and self.sent):
             self._ask()
-        self.heard = self.said = False
+        self.heard = self.sent = False
         self._wait()

@@ -294,7 +294,7 @@ class Link(TwistedProtocol):
             self._protocol.cancel(exchange.call_id)
             self._outbox.flush_soon()
 
-    def carry(self, producer: IPushProducer | None) -> None:
+    def set_producer(self, producer: IPushProducer | None) -> None:
         """Make the transport pause and resume `producer` as its buffer fills and drains. With None,
         it pauses the link's own senders again.
         """
@@ -449,7 +449,7 @@ class Link(TwistedProtocol):
     def _write(self, pieces: list[bytes | memoryview]) -> None:
         if self.transport is None:
             return
-        self._keepalive.said = self._call_keepalive.said = True
+        self._keepalive.sent = self._call_keepalive.sent = True
         self._sent_bytes += sum(map(len, pieces))
         self.transport.writeSequence(pieces)
         if self.gate.closed and self.transport.unsent_bytes > MAX_UNREAD_BYTES:

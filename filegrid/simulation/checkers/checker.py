@@ -27,7 +27,7 @@ class Checker:
         self.world = world
         self.participants = participants
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         """Check the invariant after every event. This hook must be fast.
 
         :param leading: the heads that serve as leader at this instant; there must be at most one.

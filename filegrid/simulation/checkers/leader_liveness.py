@@ -38,7 +38,7 @@ class LeaderLivenessChecker(Checker):
         self._led_at = self._next_look = world.seconds
         self._well_since: dict[_Majority, float] = {}
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         now = self.world.seconds
         if leading:
             self._led_at = now

@@ -30,7 +30,7 @@ class MembershipStepsChecker(Checker):
         super().__init__(world, participants)
         self._seen: dict[Member, int] = {}
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         for head in leading:
             index, me = head._log._configurations[-1][0], head._election.me
             if self._seen.get(me) != index:

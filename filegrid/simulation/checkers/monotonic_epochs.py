@@ -42,7 +42,7 @@ class MonotonicEpochsChecker(Checker):
         for key in [key for key in self._fences if key[0] == name]:
             del self._fences[key]
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         grid, seen = self.world.grid, self._seen
         for machine in grid.heads:
             head = machine.node

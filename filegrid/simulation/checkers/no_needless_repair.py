@@ -31,7 +31,7 @@ class NoNeedlessRepairChecker(Checker):
         super().__init__(world, participants)
         self._running: set[ChunkId] = set()
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         for head in leading:
             assert head._leadership is not None
             running = head._leadership.workers.healing.repair.running

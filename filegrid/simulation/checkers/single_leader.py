@@ -24,7 +24,7 @@ class SingleLeaderChecker(Checker):
         self._last: tuple[str, int] | None = None
         self._of_epoch: dict[int, str] = {}
 
-    def look(self, leading: Sequence[Head]) -> None:
+    def after_event(self, leading: Sequence[Head]) -> None:
         names = [head._identity.name for head in leading]
         if len(names) > 1:
             raise self.broken(f"{' and '.join(names)} serve as leader at the same time")

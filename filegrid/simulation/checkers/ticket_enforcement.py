@@ -43,7 +43,9 @@ class TicketEnforcementChecker(Checker):
 
     def _all_closed(self) -> bool:
         servers = [machine.node for machine in self.world.grid.chunk_servers]
-        return all(isinstance(one, ChunkServer) and one._tickets.is_closed for one in servers)
+        return all(
+            isinstance(one, ChunkServer) and one._tickets.requires_tickets for one in servers
+        )
 
     async def _ask(self, thief: GridClient, placed: LocatedChunk, ticket: bytes) -> None:
         request = ReadChunk(chunk_id=placed.chunk.id, length=placed.chunk.length, ticket=ticket)

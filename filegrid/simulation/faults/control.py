@@ -29,26 +29,26 @@ class FaultControl:
 
     def may_inject(self) -> bool:
         """Return whether the fault phase is still running and faults are not suppressed."""
-        return not self._world.calm and self._grid.clock.seconds() >= self._spared_until
+        return not self._world.recovering and self._grid.clock.seconds() >= self._spared_until
 
-    def head(self, strike: ScheduledFault) -> Machine | None:
+    def head(self, fault: ScheduledFault) -> Machine | None:
         """Choose the head that a fault hits, with a bias towards the leader."""
         leader = self._grid.leader()
-        if leader is not None and strike.whom < 0.5:
+        if leader is not None and fault.whom < 0.5:
             return leader
-        return pick(self._grid.heads, 2 * strike.whom % 1)
+        return pick(self._grid.heads, 2 * fault.whom % 1)
 
-    def chunk_server(self, strike: ScheduledFault) -> Machine | None:
+    def chunk_server(self, fault: ScheduledFault) -> Machine | None:
         down = [one for one in self._grid.chunk_servers if one.node is None]
         if len(down) >= MAX_CHUNK_SERVERS_DOWN:
             return None
-        return pick(self._grid.chunk_servers, strike.whom)
+        return pick(self._grid.chunk_servers, fault.whom)
 
-    def health_node(self, strike: ScheduledFault) -> Machine | None:
-        return pick(self._grid.health_nodes, strike.whom)
+    def health_node(self, fault: ScheduledFault) -> Machine | None:
+        return pick(self._grid.health_nodes, fault.whom)
 
-    def restart_later(self, strike: ScheduledFault, machine: Machine) -> None:
-        self.later(strike, lambda: self.restart(machine))
+    def restart_later(self, fault: ScheduledFault, machine: Machine) -> None:
+        self.later(fault, lambda: self.restart(machine))
 
     def restart(self, machine: Machine) -> None:
         if machine.node is None and machine in self._grid.machines:
@@ -63,9 +63,9 @@ class FaultControl:
                     machine.is_first_release = False  # a downgrade is no longer possible
                     self.restart(machine)
 
-    def later(self, strike: ScheduledFault, work: Callable[[], object]) -> None:
+    def later(self, fault: ScheduledFault, work: Callable[[], object]) -> None:
         def unless_healed() -> None:
-            if not self._world.calm:
+            if not self._world.recovering:
                 work()
 
-        self._grid.clock.callLater(strike.seconds, unless_healed)
+        self._grid.clock.callLater(fault.seconds, unless_healed)

@@ -84,7 +84,7 @@ class DiskFaultInjector:
             "starve-chunk": lambda one: self._starve(one, control.chunk_server(one)),
         }
 
-    def _break_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
+    def _break_disk(self, fault: ScheduledFault, machine: Machine | None) -> bool:
         """Make the next few syncs of a disk fail.
 
         Sometimes the power also fails after the node has restarted, so data that it considered
@@ -92,30 +92,30 @@ class DiskFaultInjector:
         """
         if machine is None or machine.node is None:
             return False
-        code = errno.EIO if strike.amount < 0.7 else errno.ENOSPC
-        machine.disk.fail_next("datasync", code, times=1 + int(strike.amount * 4))
+        code = errno.EIO if fault.amount < 0.7 else errno.ENOSPC
+        machine.disk.fail_next("datasync", code, times=1 + int(fault.amount * 4))
         self.was_full = self.was_full or code == errno.ENOSPC
         # The truncation that discards unsynced data may fail too; the next startup finds that data.
         machine.disk.fail_next("truncate", code)
-        if machine in self._grid.heads and strike.amount % 0.02 < 0.01:
+        if machine in self._grid.heads and fault.amount % 0.02 < 0.01:
             machine.disk.fail_next("select", errno.EIO)  # a database read, which likely comes first
 
         def recover() -> None:
             machine.disk.heal()
             self._control.restart(machine)
-            if strike.amount % 0.2 < 0.1:
-                self._control.later(strike, lose_power)
+            if fault.amount % 0.2 < 0.1:
+                self._control.later(fault, lose_power)
 
         def lose_power() -> None:
             if machine.node is not None and self._control.may_inject():
                 self._world.note(f"{machine.name} loses power after its disk failed")
                 machine.crash()
-                self._control.restart_later(strike, machine)
+                self._control.restart_later(fault, machine)
 
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         return self._world.note(f"break the disk of {machine.name}")
 
-    def _hang_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
+    def _hang_disk(self, fault: ScheduledFault, machine: Machine | None) -> bool:
         if machine is None or machine.node is None:
             return False
         machine.hang_disk()
@@ -125,21 +125,21 @@ class DiskFaultInjector:
             if machine.node is node:
                 machine.mend_disk()
 
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         return self._world.note(f"hang the disk of {machine.name}")
 
-    def _slow_disk(self, strike: ScheduledFault, machine: Machine | None) -> bool:
+    def _slow_disk(self, fault: ScheduledFault, machine: Machine | None) -> bool:
         if machine is None:
             return False
-        machine.work_seconds = (0.02, 0.1, 0.4)[int(strike.amount * 3)]
+        machine.work_seconds = (0.02, 0.1, 0.4)[int(fault.amount * 3)]
 
         def recover() -> None:
             machine.work_seconds = 0.0
 
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         return self._world.note(f"slow down the disk of {machine.name}")
 
-    def _starve(self, strike: ScheduledFault, machine: Machine | None) -> bool:
+    def _starve(self, fault: ScheduledFault, machine: Machine | None) -> bool:
         """Exhaust the machine's file descriptors, as other programs might."""
         if machine is None or machine.node is None:
             return False
@@ -148,40 +148,40 @@ class DiskFaultInjector:
         def recover() -> None:
             machine.disk.starved = False
 
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         return self._world.note(f"{machine.name} can open no file")
 
-    def _fill_disk(self, strike: ScheduledFault) -> bool:
-        machine = self._control.chunk_server(strike)
+    def _fill_disk(self, fault: ScheduledFault) -> bool:
+        machine = self._control.chunk_server(fault)
         if machine is None:
             return False
         self.was_full = True
-        return self._fill(strike, [machine], FULL_BYTES)
+        return self._fill(fault, [machine], FULL_BYTES)
 
-    def _fill_heads(self, strike: ScheduledFault) -> bool:
+    def _fill_heads(self, fault: ScheduledFault) -> bool:
         """Fill the heads' disks so that creations are rejected but removals still succeed (R22)."""
-        return self._fill(strike, [*self._grid.heads], disk_space.RESERVE_BYTES // 2)
+        return self._fill(fault, [*self._grid.heads], disk_space.RESERVE_BYTES // 2)
 
-    def _full_head(self, strike: ScheduledFault) -> bool:
+    def _full_head(self, fault: ScheduledFault) -> bool:
         """Leave a head almost no disk space.
 
         The head exits if its log cannot grow, and restarts once space is available.
         """
-        machine = self._control.head(strike)
+        machine = self._control.head(fault)
         if machine is None or machine.node is None:
             return False
         _, free_bytes = machine.disk.space("/")
-        machine.disk.capacity_bytes -= free_bytes - int(strike.amount * LITTLE_BYTES)
+        machine.disk.capacity_bytes -= free_bytes - int(fault.amount * LITTLE_BYTES)
 
         def recover() -> None:
             self._world.reset_capacity(machine)
             self._control.restart(machine)
 
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         return self._world.note(f"leave {machine.disk.space('/')[1]} bytes to {machine.name}")
 
     def _fill(
-        self, strike: ScheduledFault, machines: Sequence[Machine], capacity_bytes: int
+        self, fault: ScheduledFault, machines: Sequence[Machine], capacity_bytes: int
     ) -> bool:
         def recover() -> None:
             for machine in machines:
@@ -189,33 +189,33 @@ class DiskFaultInjector:
 
         for machine in machines:
             machine.disk.capacity_bytes = capacity_bytes
-        self._control.later(strike, recover)
+        self._control.later(fault, recover)
         names = ", ".join(machine.name for machine in machines)
         return self._world.note(f"fill the disk of {names}")
 
-    def _wipe_head(self, strike: ScheduledFault) -> bool:
+    def _wipe_head(self, fault: ScheduledFault) -> bool:
         """Wipe a head's disk if all heads are voters and a majority keeps its disks (R3)."""
-        machine, heads = self._control.head(strike), len(self._grid.heads)
+        machine, heads = self._control.head(fault), len(self._grid.heads)
         if machine is None or not self._world.all_heads_vote() or 2 * (heads - 1) <= heads:
             return False
         self._world.note(f"wipe {machine.name}")
         machine.crash()
         machine.disk.wipe()
-        self._control.restart_later(strike, machine)
+        self._control.restart_later(fault, machine)
         return True
 
-    def _old_head(self, strike: ScheduledFault) -> bool:
+    def _old_head(self, fault: ScheduledFault) -> bool:
         """Roll a head back to a disk snapshot, which the other heads must detect.
 
         The other heads remember its progress only while they run. The rollback therefore happens
         only if all heads are up and connected, and faults are suppressed until they have contacted
         it. Anything more would be a simultaneous failure of several heads (R3).
         """
-        machine = self._control.head(strike)
+        machine = self._control.head(fault)
         if machine is None or not self._can_roll_back(machine):
             return False
         image = machine.disk.image()
-        self._control.later(strike, lambda: self._roll_back(machine, image))
+        self._control.later(fault, lambda: self._roll_back(machine, image))
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _can_roll_back(self, machine: Machine) -> bool:
@@ -267,9 +267,9 @@ class DiskFaultInjector:
             machine.disk.wipe()
             self._control.restart(machine)
 
-    def _wipe_chunk_server(self, strike: ScheduledFault) -> bool:
+    def _wipe_chunk_server(self, fault: ScheduledFault) -> bool:
         """Wipe a chunk server's disks if every chunk has intact replicas elsewhere."""
-        machine = self._control.chunk_server(strike)
+        machine = self._control.chunk_server(fault)
         if machine is None or not self._can_spare(machine):
             return False
         self._world.note(f"wipe {machine.name}")
@@ -278,13 +278,13 @@ class DiskFaultInjector:
             machine.crash()
         machine.disk.wipe()
         machine.forget()
-        self._control.restart_later(strike, machine)
+        self._control.restart_later(fault, machine)
         return True
 
-    def _unmount_disk(self, strike: ScheduledFault) -> bool:
+    def _unmount_disk(self, fault: ScheduledFault) -> bool:
         """Unmount one of a chunk server's disks for a while."""
-        machine = self._control.chunk_server(strike)
-        folder = pick(machine.folders, strike.amount) if machine is not None else None
+        machine = self._control.chunk_server(fault)
+        folder = pick(machine.folders, fault.amount) if machine is not None else None
         if machine is None or folder is None or not machine.disk.exists(f"{folder}/{NODE_FILE}"):
             return False
         machine.disk.unmount(folder)
@@ -294,16 +294,16 @@ class DiskFaultInjector:
             self.mount(machine)
             self._control.restart(machine)
 
-        self._control.later(strike, mount)
+        self._control.later(fault, mount)
         return self._world.note(f"unmount {folder} of {machine.name}")
 
     def mount(self, machine: Machine) -> None:
         for folder in machine.disk.unmounted:
             machine.disk.mount(folder)
 
-    def _old_chunk_server(self, strike: ScheduledFault) -> bool:
+    def _old_chunk_server(self, fault: ScheduledFault) -> bool:
         """Roll a chunk server back to a snapshot if every chunk has intact replicas elsewhere."""
-        machine = self._control.chunk_server(strike)
+        machine = self._control.chunk_server(fault)
         if machine is None or machine.node is None or machine.disk.unmounted:
             return False
         image = machine.disk.image()
@@ -317,7 +317,7 @@ class DiskFaultInjector:
                 machine.disk.put_back(image)
                 self._control.restart(machine)
 
-        self._control.later(strike, go_back)
+        self._control.later(fault, go_back)
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _record_emptied(self, machine: Machine) -> None:
@@ -345,19 +345,19 @@ class DiskFaultInjector:
         """Return the holders whose replica has never been corrupted."""
         return {name for name in holders if (name, chunk_id) not in self.damaged_at}
 
-    def _damage(self, strike: ScheduledFault, damage: Callable[[Machine, Chunk], bool]) -> bool:
+    def _damage(self, fault: ScheduledFault, damage: Callable[[Machine, Chunk], bool]) -> bool:
         """Corrupt one replica of the first suitable chunk that has at least two good replicas."""
         chunks = [one.chunk for one in referenced_chunks(self._grid) or ()]
-        there, first = replica_holders(self._grid), int(strike.whom * len(chunks))
+        there, first = replica_holders(self._grid), int(fault.whom * len(chunks))
         for chunk in chunks[first:] + chunks[:first]:
             holders = sorted(there.get(chunk.id, ()))
             if len(self._good(chunk.id, {*holders})) < 2 or not chunk.length:
                 continue
-            machine = self._grid.machine(holders[int(strike.amount * len(holders))])
+            machine = self._grid.machine(holders[int(fault.amount * len(holders))])
             if damage(machine, chunk):
                 self.on_corrupted([chunk.id])
                 self.damaged_at[machine.name, chunk.id] = self._world.seconds
-                return self._world.note(f"{strike.kind} of {chunk.id.hex()} on {machine.name}")
+                return self._world.note(f"{fault.kind} of {chunk.id.hex()} on {machine.name}")
         return False
 
     def is_rotten(self, machine: Machine, chunk_id: ChunkId) -> bool:

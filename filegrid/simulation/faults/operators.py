@@ -90,13 +90,13 @@ class Operators:
 
     # Heads.
 
-    def _hand_over(self, strike: ScheduledFault) -> bool:
-        leader, machine = self._grid.leader(), pick(self._grid.heads, strike.whom)
+    def _hand_over(self, fault: ScheduledFault) -> bool:
+        leader, machine = self._grid.leader(), pick(self._grid.heads, fault.whom)
         if leader is None or machine is None or machine is leader:
             return False
         return self._ask(f"hand over to {machine.name}", self.client.hand_over(machine.name))
 
-    def _add_head(self, strike: ScheduledFault) -> bool:
+    def _add_head(self, fault: ScheduledFault) -> bool:
         if self._added(Role.HEAD) >= MAX_ADDED or not self._world.all_heads_vote():
             return False  # the new quorum would depend on heads that lost their disks
         if len(self._grid.heads) > self._usual(Role.HEAD):
@@ -112,13 +112,13 @@ class Operators:
         finally:
             self._joining.discard(machine.name)
 
-    def _remove_head(self, strike: ScheduledFault) -> bool:
+    def _remove_head(self, fault: ScheduledFault) -> bool:
         """Remove a head if one was added earlier, so that the count returns to the initial one.
 
         At least one of the original heads stays, because clients and nodes are configured with
         their addresses.
         """
-        machine = pick(self._grid.heads, strike.whom)
+        machine = pick(self._grid.heads, fault.whom)
         if machine is None or len(self._grid.heads) <= self._usual(Role.HEAD) or self._leaving:
             return False
         if machine.name in self._joining:
@@ -146,20 +146,20 @@ class Operators:
 
     # Chunk servers.
 
-    def _add_chunk_server(self, strike: ScheduledFault) -> bool:
+    def _add_chunk_server(self, fault: ScheduledFault) -> bool:
         if self._added(Role.CHUNK) >= MAX_ADDED:
             return False
         racks = self._world.scenario.racks
-        machine = self._grid.add_chunk_server(f"dc1/r{int(strike.whom * racks) + 1}")
+        machine = self._grid.add_chunk_server(f"dc1/r{int(fault.whom * racks) + 1}")
         self._world.reset_capacity(machine)
         machine.start().addErrback(self._world.failed)
         return self._world.note(f"add {machine.name}")
 
-    def _remove_chunk_server(self, strike: ScheduledFault) -> bool:
+    def _remove_chunk_server(self, fault: ScheduledFault) -> bool:
         """If a server was added earlier, drain one and shut it down once the grid reports it
         drained.
         """
-        machine = pick(self._grid.chunk_servers, strike.whom)
+        machine = pick(self._grid.chunk_servers, fault.whom)
         if (
             machine is None
             or len(self._grid.chunk_servers) <= self._usual(Role.CHUNK)
@@ -176,7 +176,7 @@ class Operators:
             await self.client.drain(machine.name)
             until = self._world.seconds + DRAIN_TIMEOUT_SECONDS
             while not await self._is_drained(machine):
-                if self._world.calm or self._world.seconds > until:
+                if self._world.recovering or self._world.seconds > until:
                     await self.client.drain(machine.name, undo=True)
                     return
                 await self._world.sleep(POLL_SECONDS)
@@ -192,8 +192,8 @@ class Operators:
         states = {one["name"]: one["state"] for one in servers}  # empty without a leader
         return machine.node is not None and states.get(machine.name) == "drained"
 
-    def _drain(self, strike: ScheduledFault) -> bool:
-        machine = pick(self._grid.chunk_servers, strike.whom)
+    def _drain(self, fault: ScheduledFault) -> bool:
+        machine = pick(self._grid.chunk_servers, fault.whom)
         if machine is None or self._draining:
             return False
         name = machine.name
@@ -201,10 +201,10 @@ class Operators:
 
         def undo() -> None:
             self._draining.discard(name)
-            if not self._world.calm:
+            if not self._world.recovering:
                 self._ask(f"undrain {name}", self.client.drain(name, undo=True))
 
-        self._grid.clock.callLater(DRAIN_SECONDS + strike.seconds, undo)
+        self._grid.clock.callLater(DRAIN_SECONDS + fault.seconds, undo)
         return self._ask(f"drain {name}", self.client.drain(name))
 
     # Helpers.

@@ -167,7 +167,7 @@ class Endpoint:
         ):
             self._producer_paused = True
             self._producer.pauseProducing()
-        self.carry()
+        self.transmit()
 
     def writeSequence(self, data: Sequence[Bytes]) -> None:
         for piece in data:
@@ -192,14 +192,14 @@ class Endpoint:
 
     def resumeProducing(self) -> None:
         self._reading = True
-        self.peer.carry()
+        self.peer.transmit()
 
     def stopProducing(self) -> None:
         self.loseConnection()
 
     def loseConnection(self) -> None:
         self._closing = True
-        self.carry()
+        self.transmit()
 
     def abortConnection(self) -> None:
         if not self._gone:
@@ -213,7 +213,7 @@ class Endpoint:
 
     # Delivery to the peer.
 
-    def carry(self) -> None:
+    def transmit(self) -> None:
         """Send the next segment, if there is one and the link allows it."""
         if self._carrying is not None or self._gone:
             return
@@ -263,7 +263,7 @@ class Endpoint:
         conditions = self._conditions
         if self._gone or self.peer._gone or conditions.cut or not self.peer._takes():
             self._free_at = 0.0
-            self.carry()
+            self.transmit()
             return
         self._lost_at = None
         if not self._sending:
@@ -281,7 +281,7 @@ class Endpoint:
         ):
             self._producer_paused = False
             self._producer.resumeProducing()
-        self.carry()
+        self.transmit()
 
     def _send_in_vain(self, seconds: float) -> None:
         """Send to a peer that has closed. Its host answers with a reset as soon as it can."""
@@ -325,11 +325,13 @@ class Endpoint:
         """Close the connection cleanly after all data was delivered, and notify both ends."""
         self.vanish(notify_self=True, clean=True)
 
-    def vanish(self, *, notify_self: bool = False, clean: bool = False, told: bool = True) -> None:
+    def vanish(
+        self, *, notify_self: bool = False, clean: bool = False, notify_peer: bool = True
+    ) -> None:
         """Close the connection.
 
         :param notify_self: whether to notify this end.
-        :param told: whether to notify the peer if the link to it is up.
+        :param notify_peer: whether to notify the peer if the link to it is up.
         """
         if self._gone:
             return
@@ -337,10 +339,10 @@ class Endpoint:
         self._leave()
         if notify_self:
             self._clock.callLater(0, self._lose_here, reason, self.host.run)
-        if told and not self._conditions.cut:
+        if notify_peer and not self._conditions.cut:
             self._clock.callLater(self._conditions.latency_seconds, self.peer._lose, reason)
         elif not self.peer._gone:
-            self.peer.carry()
+            self.peer.transmit()
 
     def _lose(self, reason: Failure) -> None:
         if self.host.paused:

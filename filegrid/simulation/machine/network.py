@@ -71,8 +71,8 @@ class SimulatedNetwork:
         if not cut and source in self._hosts:
             for side in list(self._hosts[source].connections):
                 if side.peer.host.name == target:
-                    side.carry()
-                    side.peer.carry()
+                    side.transmit()
+                    side.peer.transmit()
 
     def isolate(self, host: str) -> None:
         for other in self._hosts:
@@ -97,15 +97,15 @@ class SimulatedNetwork:
         for address in [one for one in self._listening if one.host == host]:
             del self._listening[address]
         for side in list(gone.connections):
-            side.vanish(told=power)
+            side.vanish(notify_peer=power)
 
-    def reset(self, host: str, *, told: bool = True) -> None:
+    def reset(self, host: str, *, notify_peer: bool = True) -> None:
         """Break all connections of a host, and leave its process running.
 
-        :param told: whether the peers are notified.
+        :param notify_peer: whether the peers are notified.
         """
         for side in list(self._hosts[host].connections):
-            side.vanish(notify_self=True, told=told)
+            side.vanish(notify_self=True, notify_peer=notify_peer)
 
     @property
     def host_names(self) -> list[str]:
@@ -127,8 +127,8 @@ class SimulatedNetwork:
     def resume(self, host: str) -> None:
         self._hosts[host].paused = False
         for side in list(self._hosts[host].connections):
-            side.carry()
-            side.peer.carry()
+            side.transmit()
+            side.peer.transmit()
 
     def answers(self, source: str, target: str) -> bool:
         """Return whether a packet can make the round trip between two hosts."""

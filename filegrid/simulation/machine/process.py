@@ -146,7 +146,7 @@ class SimulatedThreads:
         """Make blocking calls hang without failing, as on an unresponsive disk."""
         self._hanging = self._hanging or []
 
-    def go_on(self) -> None:
+    def unhang(self) -> None:
         """Complete all calls that were hanging."""
         hanging, self._hanging = self._hanging or [], None
         for one in hanging:

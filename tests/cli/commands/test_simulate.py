@@ -75,7 +75,7 @@ class Simulate(SynchronousTestCase):
     def test_attempts_are_independent(self) -> None:
         """An attempt does not see the simulated databases of the attempt before it."""
         self.patch(Inventory, "add", lambda inventory, *chunks: None)
-        self.patch(world, "CALM_SECONDS", 10.0)
+        self.patch(world, "RECOVERY_SECONDS", 10.0)
         scenario = Scenario(seconds=1.0, faults=())
         expected = simulate.run(scenario, 3).promise
         self.assertTrue(expected)
@@ -87,7 +87,7 @@ class Simulate(SynchronousTestCase):
         reproducing command.
         """
         self.patch(Inventory, "add", lambda inventory, *chunks: None)
-        self.patch(world, "CALM_SECONDS", 10.0)  # the grid never recovers
+        self.patch(world, "RECOVERY_SECONDS", 10.0)  # the grid never recovers
         arguments = ("--seed", "3", "--minutes", "0.05", "--vary", "--no-shrink")
         done = self.simulate(*arguments, "--jobs", "1")
         self.assertEqual(done.exit_code, 1, done.output)
