@@ -225,7 +225,7 @@ class Bully(Voter):
                 self._retreat()
 
     def _run_if_backed(self) -> None:
-        if self._round.is_carried(self._membership):
+        if self._round.has_majority_support(self._membership):
             self._become(CANDIDATE)
             epoch = self._round.epoch
             # the timer starts once our vote is stored
@@ -254,7 +254,7 @@ class Bully(Voter):
             self._lead_if_elected()
 
     def _lead_if_elected(self) -> None:
-        if self._round.is_carried(self._membership) and not self._ballots.storing:
+        if self._round.has_majority_support(self._membership) and not self._ballots.storing:
             self._become(LEADING)
             self.leader = self.me
             self._term = Term(self.epoch, self.me, self._priority)

@@ -16,7 +16,7 @@ class ElectionEventLog:
     def __init__(self, events: Iterable[Event] = (), *, most: int) -> None:
         self.events: list[Event] = []
         self.last_verdict: Event | None = None
-        self._most = most
+        self._max_events = most
         self._keys: set[tuple[int, ...]] = set()
         for event in events:
             self.add(event)
@@ -27,7 +27,7 @@ class ElectionEventLog:
             return False
         self.events.append(event)
         self.events.sort(key=lambda one: one.at_ms)
-        del self.events[: -self._most]
+        del self.events[: -self._max_events]
         self._keys = {_key(one) for one in self.events}
         last = self.last_verdict
         if event.kind == Event.KIND_VERDICT and (last is None or event.at_ms > last.at_ms):

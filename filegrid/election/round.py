@@ -33,6 +33,6 @@ class Round:
         """Return whether there is no need to wait for more replies."""
         return self.insists or membership.voters <= self._replied
 
-    def is_carried(self, membership: Membership) -> bool:
+    def has_majority_support(self, membership: Membership) -> bool:
         """Return whether a majority of all voters supports this member (R2)."""
         return membership.has_majority(self._backers)

@@ -96,7 +96,7 @@ class StatusReport:
             backups=self._scheduled_backups.status(),
             upgrade=self._upgrade.status(),
             rights=wire.RightsStatus(grants=self._namespace.grants()),
-            takes_writes=self._takes_writes(),
+            takes_writes=self._accepts_writes(),
             replication=self._grid.replication,
             wall_ms=round(self._runtime.wall_seconds() * 1000),
         )
@@ -190,7 +190,7 @@ class StatusReport:
             return "unknown", ["the leader is still checking the replicas of all chunks"]
         return "yellow" if because else "green", because
 
-    def _takes_writes(self) -> bool:
+    def _accepts_writes(self) -> bool:
         """Return whether a new file could be created and its chunks reach a write quorum."""
         writable = [*self._capacity.candidates(), *self._capacity.candidates(suspect=True)]
         with_space = sum(one.has_room(self._grid.chunk_bytes) for one in writable)
@@ -213,7 +213,7 @@ class StatusReport:
         if self._capacity.is_full(self._grid.chunk_bytes, self._min_replicas):
             yield (
                 f"too few chunk servers have free space ({self._min_replicas} required): add "
-                f"servers or remove files; {self._healing.collector.outlook()}"
+                f"servers or remove files; {self._healing.collector.reclaim_notice()}"
             )
 
     def _under_replicated(self) -> Iterator[str]:

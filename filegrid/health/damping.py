@@ -12,10 +12,10 @@ from filegrid.election.quorum import Member
 HOLD_SECONDS = 0.15
 """How long a majority must agree before a verdict, since a single probe may hit a brief glitch."""
 
-QUIET_SECONDS = 10.0
+SAME_HEAD_INTERVAL_SECONDS = 10.0
 """The minimum interval between verdicts against one head, so that it is not deposed repeatedly."""
 
-CALM_SECONDS = 2.0
+VERDICT_INTERVAL_SECONDS = 2.0
 """The minimum interval between any two verdicts, which lets the next leader be elected and
 start.
 """
@@ -57,13 +57,19 @@ class VerdictDamper:
             term = None
         if term != self._term:
             self._term, self._since = term, now
-        if term is None or now - self._since < HOLD_SECONDS or not self._is_calm(term[0], now):
+        if (
+            term is None
+            or now - self._since < HOLD_SECONDS
+            or not self._rate_limit_allows(term[0], now)
+        ):
             return None
         leader, epoch = term
         self.given(leader.name, now)
         return Verdict(leader=leader, epoch=epoch, evidence=opinions.against(leader, epoch, now))
 
-    def _is_calm(self, leader: Member, now: float) -> bool:
-        last_at = max(self._given_at.values(), default=now - CALM_SECONDS)
-        own_at = self._given_at.get(leader.name, now - QUIET_SECONDS)
-        return now - last_at >= CALM_SECONDS and now - own_at >= QUIET_SECONDS
+    def _rate_limit_allows(self, leader: Member, now: float) -> bool:
+        last_at = max(self._given_at.values(), default=now - VERDICT_INTERVAL_SECONDS)
+        own_at = self._given_at.get(leader.name, now - SAME_HEAD_INTERVAL_SECONDS)
+        return (
+            now - last_at >= VERDICT_INTERVAL_SECONDS and now - own_at >= SAME_HEAD_INTERVAL_SECONDS
+        )

@@ -88,7 +88,7 @@ class Judge:
         self._majority = heads // 2 + 1
         self._silent_seconds = silent_seconds
         self._stuck_seconds = stuck_seconds
-        self._most_gap_seconds = max_gap_seconds
+        self._max_gap_seconds = max_gap_seconds
         self._judged_at = now
         self._ran = 0.0
         self._heads: dict[str, _Head] = {}
@@ -117,9 +117,9 @@ class Judge:
             stuck_since = before.stuck_since
         self._heads[name] = _Head(answer, self._ran, stuck_since)
         if answer.leader is not None:
-            self._hear_of(answer.leader, answer)
+            self._record_leader(answer.leader, answer)
 
-    def _hear_of(self, leader: Member, answer: ProbeResponse) -> None:
+    def _record_leader(self, leader: Member, answer: ProbeResponse) -> None:
         term = (leader, answer.epoch)
         is_forgotten = answer.serves and self._ran - self._reported_at > FORGOTTEN_SECONDS
         if self._term is None or answer.epoch > self._term[1] or is_forgotten:
@@ -131,7 +131,7 @@ class Judge:
         """Advance the time to `now`, and return this node's opinion of whether the leader is fit,
         or None if it has none.
         """
-        self._ran += min(max(0.0, now - self._judged_at), self._most_gap_seconds)
+        self._ran += min(max(0.0, now - self._judged_at), self._max_gap_seconds)
         self._judged_at = now
         if self._term is None:
             return None

@@ -44,7 +44,9 @@ from filegrid.storage.ballot_file import BallotFile
 from filegrid.storage.data_folder import DataFolder
 
 VERDICT_SECONDS = 3.0
-"""How long the heads are asked to act on a verdict. A new leader is elected by then."""
+"""How long the heads are asked to act on a verdict that the leader is unfit. A new leader is
+elected by then.
+"""
 
 MAX_EVENTS = 1000
 """The number of events kept. At one election a second, that covers a quarter of an hour."""
@@ -175,7 +177,9 @@ class HealthNode:
         self._folder.close()
 
     def trouble(self) -> str:
-        """Return why no verdicts can be issued, or "" if they can."""
+        """Return why the health nodes cannot declare a leader unfit at present, or "" if they
+        can.
+        """
         return "" if self._election.leader is not None else "the health nodes have no coordinator"
 
     def figures(self) -> Iterator[Family]:
@@ -259,7 +263,7 @@ class HealthNode:
         given.incarnation = verdict.leader.incarnation
         for name, text in verdict.evidence.items():
             given.evidence.add(health_node=name, text=text)
-        self._learn(given, stands=True)
+        self._record_verdict(given, stands=True)
 
     def _probe(self) -> wire.Probe:
         return wire.Probe(
@@ -282,7 +286,7 @@ class HealthNode:
         opinion = Opinion.from_wire(request.opinion) if request.HasField("opinion") else None
         self._opinions.hold(caller.peer.name, opinion, self._runtime.clock.seconds())
         if request.HasField("verdict"):
-            self._learn(request.verdict, stands=request.verdict_stands)
+            self._record_verdict(request.verdict, stands=request.verdict_stands)
         return frame_pb2.Done()
 
     @answers(HEADS, wire.GetEvents)
@@ -296,11 +300,11 @@ class HealthNode:
         return wire.Event(kind=kind, node=node, epoch=epoch, at_ms=at_ms)
 
     def _record(self, kind: wire.Event.Kind.ValueType, node: str, epoch: int) -> None:
-        self._keep(self._event(kind, node, epoch))
+        self._add_event(self._event(kind, node, epoch))
 
-    def _learn(self, verdict: wire.Event, *, stands: bool) -> None:
+    def _record_verdict(self, verdict: wire.Event, *, stands: bool) -> None:
         """Record a verdict from this node or another coordinator."""
-        if not self._keep(verdict):
+        if not self._add_event(verdict):
             return
         now = self._runtime.clock.seconds()
         self._damper.given(verdict.node, now)
@@ -313,21 +317,26 @@ class HealthNode:
             evidence="; ".join(f"{one.health_node}: {one.text}" for one in verdict.evidence),
         )
 
-    def _keep(self, event: wire.Event) -> bool:
-        """Add an event and store it in the background. Return False if it is a duplicate."""
+    def _add_event(self, event: wire.Event) -> bool:
+        """Add an event to the event log, and write the log to disk in the background. Return False
+        if the event is a duplicate.
+        """
         if not self._event_log.add(event):
             return False
         storing = self._event_lane.run(self._event_file.write, [*self._event_log.events])
-        storing.addErrback(self._not_stored)
+        storing.addErrback(self._log_write_failure)
         return True
 
-    def _not_stored(self, failure: Failure) -> None:
-        """Log a failed write. It is harmless, since the other health nodes keep the event too."""
+    def _log_write_failure(self, failure: Failure) -> None:
+        """Log a failure to write the event file. It is harmless, since the other health nodes keep
+        the event too.
+        """
         _log.error("could not store an event: {reason}", reason=failure.value)
 
 
 def first_ballot(runtime: Runtime) -> Ballot:
-    """Return a ballot for a node that has none stored, above any epoch it may have voted in.
+    """Return an election ballot for a node that has none on disk. Its epoch is higher than any in
+    which the node may have voted.
 
     The node's disk may have been wiped, and it must not vote twice in one epoch. An election takes
     at least a second, so Unix time in seconds exceeds every epoch. If the wall clock was set back,

@@ -6,7 +6,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from filegrid.election.opinion import Opinion, Opinions
 from filegrid.election.quorum import Member
-from filegrid.health.damping import CALM_SECONDS, QUIET_SECONDS, Verdict, VerdictDamper
+from filegrid.health.damping import (
+    SAME_HEAD_INTERVAL_SECONDS,
+    VERDICT_INTERVAL_SECONDS,
+    Verdict,
+    VerdictDamper,
+)
 
 NAMES = ("health-1", "health-2", "health-3")
 A, B = Member("head-1", b"i"), Member("head-2", b"i")
@@ -54,7 +59,7 @@ class Damping(DampingCase):
 
     def test_once(self) -> None:
         """A verdict is issued once, and repeated only after the quiet period."""
-        turns = round(QUIET_SECONDS / 0.2)
+        turns = round(SAME_HEAD_INTERVAL_SECONDS / 0.2)
         self.assertEqual(len(self.turns(turns, A, 5, *NAMES)), 1)
         self.assertEqual(len(self.turns(turns, A, 5, *NAMES)), 1)
 
@@ -66,7 +71,7 @@ class Damping(DampingCase):
     def test_next_leader(self) -> None:
         """The next leader has a grace period before any verdict."""
         self.assertEqual(len(self.turns(2, A, 5, *NAMES)), 1)
-        self.assertEqual(self.turns(round(CALM_SECONDS / 0.2) - 1, B, 6, *NAMES), [])
+        self.assertEqual(self.turns(round(VERDICT_INTERVAL_SECONDS / 0.2) - 1, B, 6, *NAMES), [])
         self.assertEqual(len(self.turns(2, B, 6, *NAMES)), 1)
 
     def test_previous_coordinator(self) -> None:

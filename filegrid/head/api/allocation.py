@@ -115,5 +115,5 @@ class AllocationHandlers:
             f"too few chunk servers have {request.bytes} bytes of free space ({with_space} "
             f"available, {needed} required)",
             advice="add chunk servers or disks, or remove files with 'filegrid rm --now'; "
-            f"{self._collector.outlook()}",
+            f"{self._collector.reclaim_notice()}",
         )

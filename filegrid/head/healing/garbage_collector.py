@@ -121,7 +121,7 @@ class GarbageCollector(Worker):
         :returns: the chunks whose deletion was logged or confirmed, and those that were merely
             never published.
         """
-        here = [one for one in chunk_ids if one not in self._ordered and self._can_go(one)]
+        here = [one for one in chunk_ids if one not in self._ordered and self._can_collect(one)]
         if not here:  # the usual case
             return [], []
         records = self._namespace.records(here)
@@ -166,7 +166,7 @@ class GarbageCollector(Worker):
         strays, forgettable = self._redundancy.strays, self._redundancy.forgettable
         return unreferenced_since(strays, until) + unreferenced_since(forgettable, until)
 
-    def _can_go(self, chunk_id: ChunkId) -> bool:
+    def _can_collect(self, chunk_id: ChunkId) -> bool:
         """Return whether garbage collection can proceed for a chunk: either a live server holds it,
         or all servers are up and none holds it.
         """
@@ -191,7 +191,7 @@ class GarbageCollector(Worker):
     def removed(self) -> head_pb2.Removed:
         """Return the totals of permanently removed data that still occupies space."""
         chunks, size = self._namespace.count_released()
-        waits = self._waits()
+        waits = self._grace_seconds_left()
         return head_pb2.Removed(
             chunks=chunks,
             bytes=size,
@@ -199,15 +199,15 @@ class GarbageCollector(Worker):
             last_seconds=waits[-1] if waits else 0.0,
         )
 
-    def outlook(self) -> str:
+    def reclaim_notice(self) -> str:
         """Return a message that explains when the space of removed files is reclaimed."""
         grace = f"after {_minutes(self._grace_seconds)}"
         rule = f"the space of removed files is reclaimed {grace}, in case they are still being read"
-        if waits := self._waits():
+        if waits := self._grace_seconds_left():
             return f"{rule} (next in {_minutes(waits[0])})"
         return rule
 
-    def _waits(self) -> list[float]:
+    def _grace_seconds_left(self) -> list[float]:
         """Return the seconds until the oldest and the newest chunk of a removed file may be
         deleted.
         """
@@ -239,7 +239,7 @@ class GarbageCollector(Worker):
                 self._orders.begin(self._order(self._roster[name], batch))
         if gone:  # _can_go has checked that all servers are up
             self._ordered.update(gone)
-            self._orders.begin(self._write_off(gone))
+            self._orders.begin(self._forget_deleted(gone))
 
     def _all_servers_available(self) -> bool:
         """Return whether every server and disk is available.
@@ -272,7 +272,7 @@ class GarbageCollector(Worker):
             self._ordered.difference_update(chunk_ids)
             self._redundancy.touch(chunk_ids)
 
-    async def _write_off(self, chunk_ids: list[ChunkId]) -> None:
+    async def _forget_deleted(self, chunk_ids: list[ChunkId]) -> None:
         """Log that these chunks can be forgotten, because no server holds them."""
         try:
             await self._forget(chunk_ids)

@@ -65,7 +65,7 @@ class Healing:
             fleet,
             namespace,
             grace_seconds=settings.grid.collection_grace_seconds,
-            forget=self._write_off,
+            forget=self._forget_deleted,
         )
         self.drain = Drainer(runtime, fleet, namespace, propose=propose, tell=tell)
         self.forecasts = Forecaster(runtime, settings, fleet, namespace)
@@ -74,7 +74,7 @@ class Healing:
         self._chunk_bytes = settings.grid.chunk_bytes
         self._propose = propose
 
-    async def _write_off(self, chunk_ids: Sequence[ChunkId]) -> None:
+    async def _forget_deleted(self, chunk_ids: Sequence[ChunkId]) -> None:
         for start in range(0, len(chunk_ids), FORGET_BATCH):
             gone = journal.ForgetReleased(chunk_ids=chunk_ids[start : start + FORGET_BATCH])
             await self._propose(journal.Command(forget_released=gone))
@@ -85,10 +85,12 @@ class Healing:
         """
         redundancy = self._fleet.redundancy
         if deficits := redundancy.deficits:
-            waits_for = self.repair.waits_for or self._lacks_servers()
+            waits_for = self.repair.waits_for or self._repair_blocker()
             yield self._copying("repair", len(deficits), deficits.bytes, waits_for)
         if together := redundancy.together:
-            waits_for = self.repair.waits_for or self._fleet.capacity.lacks_racks(self._chunk_bytes)
+            waits_for = self.repair.waits_for or self._fleet.capacity.rack_spread_blocker(
+                self._chunk_bytes
+            )
             yield self._copying("spread", len(together), together.bytes, waits_for)
         for name in sorted(self._fleet.registry.leaving):
             if self.drain.state(name) == "draining":
@@ -102,7 +104,7 @@ class Healing:
                 seconds_left=self.balance.bytes_left / self.balance.bytes_per_second,
             )
 
-    def _lacks_servers(self) -> str:
+    def _repair_blocker(self) -> str:
         """Return why no under-replicated chunk can be repaired, or "" if at least one can."""
         writable = len(self._fleet.capacity.candidates())
         if any(left < writable for left, _, _ in self._fleet.redundancy.deficits.groups()):

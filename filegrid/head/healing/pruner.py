@@ -99,7 +99,7 @@ class Pruner(Worker):
             one = surplus.get(chunk_id)
             if one is None or chunk_id in self._busy or chunk_id in self._not_before:
                 continue
-            if not self._may_go(one):
+            if not self._is_safe_to_prune(one):
                 continue
             victim = replica_to_remove(one.holders, racks, use)
             staying = [name for name in one.holders if name != victim]
@@ -109,7 +109,7 @@ class Pruner(Worker):
                 self._busy.add(chunk_id)
                 self._tasks.begin(self._remove(one, victim, staying))
 
-    def _may_go(self, one: Surplus) -> bool:
+    def _is_safe_to_prune(self, one: Surplus) -> bool:
         """Return whether all servers have reported and all holders are live and fenced (R17)."""
         return self._roster.complete and all(
             self._roster.state(name) is State.LIVE
@@ -126,7 +126,7 @@ class Pruner(Worker):
             # Anything may have changed during the reads. Recheck, and send the order without
             # yielding.
             now = self._redundancy.surplus.get(chunk.id)
-            if not all(good) or now != one or not self._may_go(one):
+            if not all(good) or now != one or not self._is_safe_to_prune(one):
                 self._not_before[chunk.id] = self._runtime.clock.seconds() + RETRY_SECONDS
                 return
             server = self._roster[victim]

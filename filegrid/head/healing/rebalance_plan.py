@@ -66,7 +66,7 @@ class RebalancePlan:
         )
         return round(max(over, under))
 
-    def givers(self) -> list[str]:
+    def overfull_servers(self) -> list[str]:
         """Return the servers whose usage is above the mean, fullest first."""
         over = [one for one in self._usages.values() if one.use > self.mean]
         return [one.name for one in sorted(over, key=lambda one: (-one.use, one.name))]

@@ -181,7 +181,7 @@ class Rebalancer(Worker):
 
     def _move_some(self, plan: RebalancePlan, now: float) -> None:
         racks = self._roster.racks()
-        givers = plan.givers()
+        givers = plan.overfull_servers()
         left = [giver for giver in givers if giver not in self._exhausted]
         for giver in left[:SCANS_PER_TICK]:
             if not self._may_move():

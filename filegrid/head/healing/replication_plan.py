@@ -65,7 +65,7 @@ class RepairBudget:
     outstanding_bytes: int = 0
 
     @property
-    def takes_more(self) -> bool:
+    def accepts_copies(self) -> bool:
         return (
             self.write_bytes > 0
             and self.copies < COPIES_PER_SERVER
@@ -179,7 +179,7 @@ class _Targets:
         self._random = random
         self._taken: Counter[str] = Counter()
         self._weight = {one.name: max(one.weight, 1.0) for one in candidates}
-        self._offer(one for one in candidates if work[one.name].takes_more)
+        self._offer(one for one in candidates if work[one.name].accepts_copies)
 
     def _offer(self, candidates: Iterable[Candidate]) -> None:
         self.free = list(candidates)
@@ -189,7 +189,7 @@ class _Targets:
         work = self._work[name]
         work.write(deficit)
         self._taken[name] += deficit.record.chunk.length
-        if not work.takes_more:
+        if not work.accepts_copies:
             self._offer(one for one in self.free if one.name != name)
 
     def choose(

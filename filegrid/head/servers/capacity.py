@@ -47,7 +47,7 @@ class Capacity:
         )
         return with_space < min(count, len(staying))
 
-    def lacks_racks(self, chunk_bytes: int) -> str:
+    def rack_spread_blocker(self, chunk_bytes: int) -> str:
         """Return why chunks cannot be spread across racks, or "" if they can."""
         with_space = {one.rack for one in self.candidates() if one.has_room(chunk_bytes)}
         return (

@@ -99,7 +99,7 @@ class Fleet:
             self.redundancy.touch(list(self.redundancy.unknown))
         if "forget_released" in kinds:
             for entry in entries:
-                self.redundancy.written_off(entry.command.forget_released.chunk_ids)
+                self.redundancy.queue_forgotten(entry.command.forget_released.chunk_ids)
         due: list[bytes] = []
         for entry, outcome in zip(entries, outcomes, strict=True):
             if outcome.published:

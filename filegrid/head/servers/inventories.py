@@ -43,11 +43,11 @@ class InventoryReader:
         self,
         runtime: Runtime,
         locations: Locations,
-        look_at: Callable[[Iterable[bytes]], None],
+        queue_chunks: Callable[[Iterable[bytes]], None],
     ) -> None:
         self._runtime = runtime
         self._locations = locations
-        self._look_at = look_at
+        self._queue_chunks = queue_chunks
         self._resume_at = 0.0
 
     async def read(self, server: ServerRecord, order: Callable[[], wire.Order | None]) -> bool:
@@ -89,7 +89,7 @@ class InventoryReader:
             begun_at = self._runtime.clock.seconds()
             chunks = [Chunk.from_wire(ref) for ref in page.chunks]
             self._locations.add_page(server.name, chunks)
-            self._look_at(chunk.id for chunk in chunks)
+            self._queue_chunks(chunk.id for chunk in chunks)
             await self._throttle(begun_at)
             more = page.more
             await self._forget_stale(server.name, link, after, chunks, more)
@@ -105,7 +105,7 @@ class InventoryReader:
         while stale_after is not None and link.alive:
             begun_at = self._runtime.clock.seconds()
             stale, stale_after = self._locations.forget_stale(name, stale_after, last, listed_ids)
-            self._look_at(stale)
+            self._queue_chunks(stale)
             await self._throttle(begun_at)
 
     async def _throttle(self, begun_at: float) -> None:

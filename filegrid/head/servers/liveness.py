@@ -47,7 +47,7 @@ class Liveness:
     ) -> None:
         self._suspect_seconds = suspect_seconds
         self._dead_seconds = dead_seconds
-        self._most_gap_seconds = max_gap_seconds
+        self._max_gap_seconds = max_gap_seconds
         self._records: dict[str, _Record] = {}
         self._judged_at: float | None = None
 
@@ -107,7 +107,7 @@ class Liveness:
         """Update all states to `now`, and return the servers that have just been declared dead."""
         gap = now - self._judged_at if self._judged_at is not None else 0.0
         self._judged_at = now
-        stopped_seconds = max(0.0, gap - self._most_gap_seconds)
+        stopped_seconds = max(0.0, gap - self._max_gap_seconds)
         died = []
         for name, record in self._records.items():
             record.heard_at = min(now, record.heard_at + stopped_seconds)

@@ -163,7 +163,7 @@ class RedundancyTracker:
             if new is not None:
                 self._new[chunk.id] = _NewChunk(new.since, chunk, scheme)
 
-    def written_off(self, chunk_ids: Iterable[bytes]) -> None:
+    def queue_forgotten(self, chunk_ids: Iterable[bytes]) -> None:
         """Queue deleted chunks whose tombstones have left the metadata database, so that this
         tracker drops them too.
         """

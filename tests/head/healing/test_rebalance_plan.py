@@ -37,7 +37,7 @@ class Choices(SynchronousTestCase):
         """
         one = balancing(330, 310, 320, 0)
         self.assertFalse(one.even)
-        self.assertEqual(one.givers(), ["c0", "c2", "c1"])
+        self.assertEqual(one.overfull_servers(), ["c0", "c2", "c1"])
         self.assertEqual(one.bytes_left, 190)
         self.assertEqual(one.receiver("c0", 10, ["c0", "c1", "c2"], RACKS), "c3")
 
@@ -95,7 +95,7 @@ class Choices(SynchronousTestCase):
         one = balancing(*held, band=band)
         left = dict(zip(RACKS, held, strict=False))
         for _ in range(6 * ROOM):
-            giver = next((name for name in one.givers() if left[name] >= length), None)
+            giver = next((name for name in one.overfull_servers() if left[name] >= length), None)
             receiver = one.receiver(giver, length, [giver], RACKS) if giver else None
             if giver is None or receiver is None:
                 break
