@@ -68,7 +68,7 @@ class ChunkReader:
         with grid_errors(self.chunk.id.hex()):
             self._file.uncache()
 
-    def give_way(self) -> None:
+    def disable_read_ahead(self) -> None:
         """Disable read-ahead, because reading several MiB ahead delays other readers by
         milliseconds.
         """

@@ -246,7 +246,7 @@ class Store:
             )
         with closing(self.open_reader(chunk)) as reader:
             reader.uncache()
-            reader.give_way()
+            reader.disable_read_ahead()
             verifier = BlockVerifier(chunk, reader.block_digests())
             for offset in range(0, chunk.length, _VERIFY_BYTES):
                 verifier.check(offset // BLOCK_BYTES, reader.pread(_VERIFY_BYTES, offset))

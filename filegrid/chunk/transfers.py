@@ -336,7 +336,7 @@ class Transfers:
         reader = self._store.open_reader(chunk)
         if for_repair:
             try:
-                reader.give_way()
+                reader.disable_read_ahead()
             except BaseException:
                 reader.close()
                 raise

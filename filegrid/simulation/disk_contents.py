@@ -69,5 +69,5 @@ def query_leader(grid: SimulatedGrid, look: Callable[[Namespace], T]) -> T | Non
     machine, leader = grid.leader(), grid.leading()
     if machine is None or leader is None:
         return None
-    with machine.disk.looked_at():
+    with machine.disk.failures_suspended():
         return look(leader._namespace)

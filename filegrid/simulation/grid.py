@@ -114,7 +114,7 @@ class Machine:
         return self._clock is not None and self._clock.paused
 
     @property
-    def is_well(self) -> bool:
+    def is_healthy(self) -> bool:
         """Whether the node is running, is not paused, and has a healthy disk."""
         return (
             self.node is not None
@@ -214,11 +214,11 @@ class Machine:
         self._grid.network.resume(self.name)
 
     def hang_disk(self) -> None:
-        """Make all disk operations of the node hang until :meth:`mend_disk` is called."""
+        """Make all disk operations of the node hang until :meth:`unhang_disk` is called."""
         assert self._threads is not None
         self._threads.hang()
 
-    def mend_disk(self) -> None:
+    def unhang_disk(self) -> None:
         assert self._threads is not None
         self._threads.unhang()
 
@@ -429,14 +429,14 @@ class SimulatedGrid:
         for machine in self.machines:
             self.wait(machine.start())
         end = self.clock.seconds() + START_SECONDS
-        while not self._takes_writes():
+        while not self._accepts_writes():
             if self.clock.seconds() > end:
                 raise SimulationTimeout(
                     f"the grid does not accept writes after {START_SECONDS} simulated seconds"
                 )
             self.advance(0.1)
 
-    def _takes_writes(self) -> bool:
+    def _accepts_writes(self) -> bool:
         """Return whether all nodes have joined and a leader and any coordinator are elected."""
         leader = self.leading()
         if leader is None:

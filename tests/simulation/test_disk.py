@@ -171,7 +171,7 @@ class CrashTests(SynchronousTestCase):
         disk = SimulatedDisk(random.Random(1))
         database = disk.database("/db")
         disk.fail_next("select", errno.EIO)
-        with disk.looked_at():
+        with disk.failures_suspended():
             self.assertEqual(database.execute("SELECT 1").fetchall(), [(1,)])
         self.assertRaises(sqlite3.OperationalError, database.execute, "SELECT 1")
 

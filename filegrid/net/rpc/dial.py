@@ -387,7 +387,7 @@ class DataPool:
         """Return a link to the pool after a successful transfer. Otherwise use :meth:`drop`."""
         self._in_use.pop(link, None)
         idle = self._idle.setdefault(address, [])
-        if self._closed or not link.alive or link.is_worn or len(idle) >= MAX_IDLE_PER_PEER:
+        if self._closed or not link.alive or link.needs_new_keys or len(idle) >= MAX_IDLE_PER_PEER:
             link.close()
             return
         seconds = IDLE_SECONDS if len(idle) < KEPT_PER_PEER else SPARE_SECONDS

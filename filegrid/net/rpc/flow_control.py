@@ -41,7 +41,7 @@ class SendGate:
         for waiter in waiting:
             waiter.errback(error)
 
-    async def passable(self) -> None:
+    async def wait_until_open(self) -> None:
         """Wait until the consumer can take more data.
 
         :raises GridError: the error passed to :meth:`fail`.

@@ -117,7 +117,7 @@ class Link(TwistedProtocol):
         self.keeps_received = plane is Plane.DATA  # bodies are views of the buffer; headers are not
         self._protocol = Connection(plane, hello, peer)
         self._outbox = Outbox(clock, self._protocol.bytes_to_send, self._write)
-        way = self._way if hello.role in _CLIENTS else None
+        way = self._progress if hello.role in _CLIENTS else None
         self._exchanges = PendingCalls(clock, peer, self.forget, way)
         self._dispatcher = dispatcher(self, self._reply)
         self._hello_timer: IDelayedCall | None = None
@@ -137,7 +137,7 @@ class Link(TwistedProtocol):
             lost=self._give_up_silent,
             is_needed=lambda: bool(self._exchanges or self._dispatcher),
         )
-        self._shows_life = False  # whether both ends send fast keepalives during calls
+        self._fast_keepalives = False  # whether both ends send fast keepalives during calls
         self._plane = plane
         self._sent_bytes = self._received_bytes = 0
         self._answers = 0  # responses received
@@ -151,7 +151,7 @@ class Link(TwistedProtocol):
         return self._closing is None
 
     @property
-    def is_worn(self) -> bool:
+    def needs_new_keys(self) -> bool:
         """Whether the link has carried ``MAX_KEY_BYTES`` in either direction and must be replaced
         to get new TLS keys.
         """
@@ -206,7 +206,7 @@ class Link(TwistedProtocol):
         )
         exchange = Exchange(self, call_id, timeout_seconds, sink, trace, request)
         self._exchanges.add(exchange)
-        if self._shows_life:
+        if self._fast_keepalives:
             self._call_keepalive.start()
         self._outbox.flush_soon(at_once=at_once)
         return exchange
@@ -266,12 +266,12 @@ class Link(TwistedProtocol):
         """
         if not self.gate.closed:
             return
-        taken = self._way().taken
+        taken = self._progress().taken
         timer = self.clock.callLater(STALL_SECONDS, lambda: check_progress())
 
         def check_progress() -> None:
             nonlocal taken, timer
-            before, taken = taken, self._way().taken
+            before, taken = taken, self._progress().taken
             if taken > before:
                 timer = self.clock.callLater(STALL_SECONDS, check_progress)
             else:
@@ -280,7 +280,7 @@ class Link(TwistedProtocol):
 
         try:
             with part("sending", is_others=True):
-                await self.gate.passable()
+                await self.gate.wait_until_open()
         finally:
             if timer.active():
                 timer.cancel()
@@ -368,7 +368,7 @@ class Link(TwistedProtocol):
             self._outbox.held = False
         self._outbox.flush()
         # data links are replaced between transfers
-        if self._plane is Plane.CONTROL and self.is_worn:
+        if self._plane is Plane.CONTROL and self.needs_new_keys:
             self.close(
                 Unavailable("the connection needs new encryption keys; reconnect", str(self.peer))
             )
@@ -391,13 +391,13 @@ class Link(TwistedProtocol):
         if self._hello_timer is not None:
             self._hello_timer.cancel()
             self._hello_timer = None
-        self._shows_life = self._plane is Plane.DATA and event.hello.shows_life
+        self._fast_keepalives = self._plane is Plane.DATA and event.hello.shows_life
         self._keepalive.start()
         self._dispatcher.link_up()
         self.up.callback(event.hello)
 
     def _on_call(self, event: CallReceived) -> None:
-        if self._shows_life:
+        if self._fast_keepalives:
             self._call_keepalive.start()
         self._dispatcher.begin(event)
 
@@ -437,7 +437,7 @@ class Link(TwistedProtocol):
     def _is_held(self) -> bool:
         return self._dispatcher.held or any(sink.held for sink in self._exchanges.sinks())
 
-    def _way(self) -> LinkProgress:
+    def _progress(self) -> LinkProgress:
         untaken_bytes = self.transport.untaken_bytes if self.transport is not None else 0
         received_bytes = self.transport.received_bytes if self.transport is not None else 0
         taken_bytes = self._sent_bytes - untaken_bytes

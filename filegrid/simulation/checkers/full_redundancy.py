@@ -16,9 +16,11 @@ class FullRedundancyChecker(Checker):
     promise = "the grid returns to full redundancy and reclaims all unused space"
 
     async def finish(self) -> None:
-        await self.world.wait_until("the leader reports too few replicas", self._is_counted_whole)
         await self.world.wait_until(
-            "the replicas on disk differ from the required replicas", self._is_whole
+            "the leader reports too few replicas", self._reports_full_replication
+        )
+        await self.world.wait_until(
+            "the replicas on disk differ from the required replicas", self._is_fully_replicated
         )
         for machine in self.world.grid.chunk_servers:
             assert isinstance(machine.node, ChunkServer)
@@ -29,12 +31,12 @@ class FullRedundancyChecker(Checker):
                 if error and not self.participants.damage.is_rotten(machine, chunk.id):
                     raise self.broken(f"{chunk.id.hex()} on {machine.name}: {error}")
 
-    async def _is_counted_whole(self) -> bool:
+    async def _reports_full_replication(self) -> bool:
         counts = (await self.participants.operators.status()).chunks
         whole = counts.healthy == counts.total and not counts.in_one_rack
         return whole and not counts.repairing
 
-    async def _is_whole(self) -> bool:
+    async def _is_fully_replicated(self) -> bool:
         leader, named = self.world.grid.leading(), referenced_chunks(self.world.grid)
         if named is None or leader is None:
             return False

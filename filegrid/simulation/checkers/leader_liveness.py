@@ -63,7 +63,7 @@ class LeaderLivenessChecker(Checker):
 
     def _majorities(self) -> Iterator[_Majority]:
         grid = self.world.grid
-        well = [one.node for one in grid.heads if one.is_well and isinstance(one.node, Head)]
+        well = [one.node for one in grid.heads if one.is_healthy and isinstance(one.node, Head)]
         if not well:
             return
         voters = max(well, key=lambda head: head._log.last_index)._log.voters
@@ -74,8 +74,8 @@ class LeaderLivenessChecker(Checker):
 
     def _hear_each_other(self, heads: _Majority) -> bool:
         names = [head._identity.name for head in heads]
-        return self.world.grid.network.hear_each_other(names)
+        return self.world.grid.network.are_well_connected(names)
 
     def _hear(self, client: str, heads: _Majority) -> bool:
         network = self.world.grid.network
-        return all(network.hear_each_other((client, head._identity.name)) for head in heads)
+        return all(network.are_well_connected((client, head._identity.name)) for head in heads)

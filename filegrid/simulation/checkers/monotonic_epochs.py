@@ -83,10 +83,10 @@ class MonotonicEpochsChecker(Checker):
 
     async def finish(self) -> None:
         await self.world.wait_until(
-            "not all chunk servers have stored the leader's epoch", self._all_obey
+            "not all chunk servers have stored the leader's epoch", self._all_fences_current
         )
 
-    def _all_obey(self) -> bool:
+    def _all_fences_current(self) -> bool:
         leader = self.world.grid.leading()
         if leader is None:
             return False

@@ -55,7 +55,7 @@ class ResourceLeaksChecker(Checker):
             if isinstance(machine.node, ChunkServer):
                 await self.world.wait_until(
                     f"{machine.name} has leaked open files",
-                    partial(_has_let_go, machine.node, machine.disk),
+                    partial(_has_closed_files, machine.node, machine.disk),
                 )
         most = 2 * self._timers * len(self.world.grid.machines) // self._machines
         if self._count_timers() > most:  # connections between chunk servers linger
@@ -65,7 +65,7 @@ class ResourceLeaksChecker(Checker):
             raise self.broken(f"the grid has {timers} timers but started with {self._timers}")
 
 
-def _has_let_go(server: ChunkServer, disk: SimulatedDisk) -> bool:
+def _has_closed_files(server: ChunkServer, disk: SimulatedDisk) -> bool:
     """Return whether the server has no writes in flight and only cached files open."""
     kept = len(server._transfers._open_files) + len(server._store)  # one segment for each disk
     return not server._store.writers and len(disk.open_files) <= kept

@@ -48,7 +48,7 @@ class RestorableChecker(Checker):
             return  # there is no unflushed inline data
         if head._log.applied_index < head._log.last_index or head._namespace.is_held:
             return  # the expected state is not determined yet
-        with machine.disk.looked_at():
+        with machine.disk.failures_suspended():
             known = _known(head._namespace)
         disk = SimulatedDisk(random.Random(self._random.getrandbits(64)))
         disk.put_back(machine.disk.image())

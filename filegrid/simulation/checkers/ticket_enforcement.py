@@ -31,7 +31,9 @@ class TicketEnforcementChecker(Checker):
         if not self.world.scenario.has_guest:
             return
         # Servers enforce tickets only after the first grant, and faults may have delayed that.
-        await self.world.wait_until("not all chunk servers require tickets", self._all_closed)
+        await self.world.wait_until(
+            "not all chunk servers require tickets", self._all_require_tickets
+        )
         thief = GridClient(*grid.client_runtime("thief"), [*grid.head_addresses])
         known = [one async for one in operator.walk("/") if one.chunk_count]
         for file in known[:MAX_FILES]:
@@ -41,7 +43,7 @@ class TicketEnforcementChecker(Checker):
                     await self._ask(thief, placed, ticket)
         await thief.close()
 
-    def _all_closed(self) -> bool:
+    def _all_require_tickets(self) -> bool:
         servers = [machine.node for machine in self.world.grid.chunk_servers]
         return all(
             isinstance(one, ChunkServer) and one._tickets.requires_tickets for one in servers

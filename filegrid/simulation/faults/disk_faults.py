@@ -123,7 +123,7 @@ class DiskFaultInjector:
 
         def recover() -> None:
             if machine.node is node:
-                machine.mend_disk()
+                machine.unhang_disk()
 
         self._control.later(fault, recover)
         return self._world.note(f"hang the disk of {machine.name}")
@@ -228,21 +228,21 @@ class DiskFaultInjector:
             return False
         facts = DiskProgress(log_index=node._log.last_index, epoch=node._election._bully.epoch)
         return (
-            self._grid.network.hear_each_other(names)
-            and all(one.is_well for one in self._grid.heads)
-            and any(told.holds(facts) for told in self._told_by(node))
+            self._grid.network.are_well_connected(names)
+            and all(one.is_healthy for one in self._grid.heads)
+            and any(told.holds(facts) for told in self._recorded_progress(node))
         )
 
-    def _told_by(self, node: Head) -> list[DiskProgress]:
+    def _recorded_progress(self, node: Head) -> list[DiskProgress]:
         """Return the log index and epoch that each other head has recorded for this head."""
         heads = self._world.running_heads()
         return [
             one._rollback.reported_progress(node._election.me) for one in heads if one is not node
         ]
 
-    def _is_known_whole(self, node: Head) -> bool:
+    def _matches_recorded_progress(self, node: Head) -> bool:
         here = DiskProgress(log_index=node._on_disk.log_index, epoch=node._on_disk.epoch)
-        return all(here.holds(told) for told in self._told_by(node))
+        return all(here.holds(told) for told in self._recorded_progress(node))
 
     def _roll_back(self, machine: Machine, image: Folder) -> None:
         if not self._control.may_inject() or not self._can_roll_back(machine):
@@ -254,7 +254,7 @@ class DiskFaultInjector:
         self._control.restart(machine)
         self._control.spare(ROLLBACK_DETECTION_SECONDS)
         node = machine.node
-        if isinstance(node, Head) and not self._is_known_whole(node):
+        if isinstance(node, Head) and not self._matches_recorded_progress(node):
             self.outdated[node._election.me] = self._world.seconds + ROLLBACK_DETECTION_SECONDS
         self._grid.clock.callLater(ROLLBACK_DETECTION_SECONDS, self._replace, machine)
 

@@ -93,7 +93,7 @@ class FaultInjector:
                     conditions.splits = False
                     conditions.bytes_per_second = BYTES_PER_SECOND
         for machine in self._grid.machines:
-            self._mend(machine)
+            self._clear_faults(machine)
 
     # Process faults.
 
@@ -153,7 +153,7 @@ class FaultInjector:
             self._grid.clock.callLater(place * (fault.seconds + 1.0), stop, machine)
         return self._world.note(f"restart {', '.join(one.name for one in machines)}")
 
-    def _mend(self, machine: Machine) -> None:
+    def _clear_faults(self, machine: Machine) -> None:
         self._world.reset_capacity(machine)
         machine.disk.heal()
         self.damage.mount(machine)
@@ -164,7 +164,7 @@ class FaultInjector:
         if machine.node is None:
             self.control.restart(machine)
         else:
-            machine.mend_disk()
+            machine.unhang_disk()
             machine.resume()
 
     # Network faults.

@@ -61,7 +61,7 @@ class LinkConditions:
         return max(1, min(SEGMENT_BYTES, int(self.bytes_per_second * SEGMENT_SECONDS)))
 
     @property
-    def is_fair(self) -> bool:
+    def is_fast(self) -> bool:
         """Whether the link is up, with a latency below ``SOON_SECONDS`` and a bandwidth of at least
         ``MIN_BYTES_PER_SECOND``.
         """
@@ -221,7 +221,7 @@ class Endpoint:
             return
         conditions = self._conditions
         if self.peer._gone:
-            self._send_in_vain(conditions.latency_seconds)
+            self._send_to_closed_peer(conditions.latency_seconds)
             return
         now = self._clock.seconds()
         if conditions.cut:
@@ -283,7 +283,7 @@ class Endpoint:
             self._producer.resumeProducing()
         self.transmit()
 
-    def _send_in_vain(self, seconds: float) -> None:
+    def _send_to_closed_peer(self, seconds: float) -> None:
         """Send to a peer that has closed. Its host answers with a reset as soon as it can."""
         self._carrying = self._clock.callLater(seconds, self._refused)
 
@@ -292,7 +292,7 @@ class Endpoint:
             self._carrying = None
             self._lose(Failure(ConnectionLost()))
         else:
-            self._send_in_vain(RESEND_SECONDS)
+            self._send_to_closed_peer(RESEND_SECONDS)
 
     def _is_answered(self) -> bool:
         """Return whether a packet can make the round trip to the peer's host."""

@@ -423,7 +423,7 @@ class SimulatedDisk:
         self._root = image.copy()
 
     @contextmanager
-    def looked_at(self) -> Iterator[None]:
+    def failures_suspended(self) -> Iterator[None]:
         """Suspend injected failures while an invariant checker reads the disk, so that they affect
         only the node.
         """

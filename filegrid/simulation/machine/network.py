@@ -50,11 +50,11 @@ class SimulatedNetwork:
             found = self._conditions[source, target] = LinkConditions()
         return found
 
-    def hear_each_other(self, names: Sequence[str]) -> bool:
+    def are_well_connected(self, names: Sequence[str]) -> bool:
         """Return whether the links between all these hosts are up in both directions, with no
         significant delay or throttling.
         """
-        return all(self.conditions(*way).is_fair for way in itertools.permutations(names, 2))
+        return all(self.conditions(*way).is_fast for way in itertools.permutations(names, 2))
 
     def cut(self, source: str, target: str, *, both_ways: bool = True) -> None:
         """Cut a link. Its connections stay open but stall."""

@@ -73,7 +73,7 @@ class ServersFail(GridCase):
             upload.addErrback(lambda _: None)
         self.grid.advance(20)
         assert isinstance(machine.node, ChunkServer)
-        machine.mend_disk()
+        machine.unhang_disk()
         self.grid.advance(2)
         self.assertEqual(machine.node._store.writers, 0)
 

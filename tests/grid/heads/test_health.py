@@ -24,7 +24,7 @@ class HealthCase(GridCase):
     def tearDown(self) -> None:
         for machine in self.grid.heads:
             if machine.node is not None:
-                machine.mend_disk()
+                machine.unhang_disk()
         self.grid.advance(1)  # let blocked disk operations release their locks
         super().tearDown()
 
@@ -104,7 +104,7 @@ class Useless(HealthCase):
         old = self.leader()
         old.hang_disk()
         self.goes_on("/a")
-        old.mend_disk()
+        old.unhang_disk()
         self.grid.advance(5)
         (mended,) = [head for head in self.status().heads if head.name == old.name]
         leading = max(head.log_index for head in self.status().heads)

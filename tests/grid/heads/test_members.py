@@ -100,7 +100,7 @@ class Members(HeadsCase):
         self.assertEqual(len(self.voters()), 3)
         self.work()
         self.check_work()
-        machine.mend_disk()
+        machine.unhang_disk()
         self.until_voters(1, 2, 3, 4)
 
     def test_all_replaced(self) -> None:

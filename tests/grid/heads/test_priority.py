@@ -99,7 +99,7 @@ class Preferred(HeadsCase):
             self.grid.wait(handing)
         self.grid.wait(making)
         self.assertIs(self.grid.leader(), leader)
-        target.mend_disk()
+        target.unhang_disk()
         self.grid.wait(self.hand_over(target))
         self.until(lambda: self.grid.leader() is target)
         self.assertEqual(self.names(target), ["/a", "/b"])
@@ -113,5 +113,5 @@ class Preferred(HeadsCase):
         handing.cancel()
         self.grid.wait(making)
         self.assertIs(self.grid.leader(), leader)
-        target.mend_disk()
+        target.unhang_disk()
         self.grid.advance(1)  # let blocked disk operations release their locks
