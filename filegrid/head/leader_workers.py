@@ -82,7 +82,7 @@ class LeaderWorkers:
             scheme=decode_scheme(settings.grid.replication),
             interval_seconds=settings.backup.interval_seconds,
             log_time_ms=term.log_time_ms,
-            delete_unreferenced=collector.take_back,
+            delete_unreferenced=collector.delete_unpublished,
             record_event=self.recorder.record,
         )
         self.merger = ExtentMerger(runtime, namespace, fleet, writer, ends=ends)

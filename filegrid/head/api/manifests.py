@@ -118,7 +118,7 @@ class ManifestHandlers:
                 if node.kind != NODE_KIND_FOLDER:
                     self._fill_or_defer(seen, caller, opened.page, request, node.content_id, 0)
         opened.node.CopyFrom(node)
-        opened.takes_parts = self._level() >= Level.PARTS and self._merger.takes_parts(node.path)
+        opened.takes_parts = self._level() >= Level.PARTS and self._merger.allows_extents(node.path)
 
     def _fill_or_defer(
         self,

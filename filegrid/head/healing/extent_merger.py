@@ -89,7 +89,7 @@ class ExtentMerger(Worker):
         self._kept_merged.put(path, self._runtime.clock.seconds() + KEEP_MERGED_SECONDS)
         self._add(_Range(content_id, 0, None))
 
-    def takes_parts(self, path: str) -> bool:
+    def allows_extents(self, path: str) -> bool:
         """Return whether an append to this file may create extents now."""
         until = self._kept_merged.peek(path)
         if until is not None and until > self._runtime.clock.seconds():

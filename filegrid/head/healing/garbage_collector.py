@@ -142,7 +142,7 @@ class GarbageCollector(Worker):
                 (explained if is_confirmed else unexplained).append(chunk_id)
         return explained, unexplained
 
-    async def take_back(self, chunk_ids: Sequence[ChunkId]) -> None:
+    async def delete_unpublished(self, chunk_ids: Sequence[ChunkId]) -> None:
         """Delete chunks that this head wrote but never published, without a grace period.
 
         Their session must have ended. Chunks not yet reported are collected normally.

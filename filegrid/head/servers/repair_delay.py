@@ -67,7 +67,7 @@ class RepairDelay:
         if self._died_at.pop(name, None) is not None:
             self._until = 0.0
 
-    def go(self) -> None:
+    def cancel(self) -> None:
         """End the repair delay at an operator's request."""
         self._died_at.clear()
         self._until = 0.0

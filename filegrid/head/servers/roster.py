@@ -190,7 +190,7 @@ class Roster:
     def stop_waiting(self) -> None:
         """End all maintenance windows and the repair delay, at an operator's request."""
         self._liveness.give_up(self._runtime.clock.seconds())
-        self._repair_delay.go()
+        self._repair_delay.cancel()
 
     # Role changes.
 

@@ -58,7 +58,7 @@ class RepairDelays(SynchronousTestCase):
         self.repair_delay.returned("c2")
         self.assertEqual(self.repair_delay.seconds_left(100.0), 0)
         self.assertEqual(self.die(200.0, "c0", "c1", "c2", "c3"), 15)
-        self.repair_delay.go()
+        self.repair_delay.cancel()
         self.assertEqual(self.repair_delay.seconds_left(200.0), 0)
 
     @settings(max_examples=50, deadline=None, database=None)
