@@ -237,7 +237,7 @@ class GarbageCollector(Worker):
                 batch = theirs[start : start + CHUNKS_PER_ORDER]
                 self._ordered.update(batch)
                 self._orders.begin(self._order(self._roster[name], batch))
-        if gone:  # _can_go has checked that all servers are up
+        if gone:  # _can_collect has checked that all servers are up
             self._ordered.update(gone)
             self._orders.begin(self._forget_deleted(gone))
 

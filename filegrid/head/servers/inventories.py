@@ -36,7 +36,7 @@ _log = Logger()
 class InventoryReader:
     """Reads the inventories of several servers concurrently.
 
-    :param look_at: called with the chunks that a server holds or no longer holds.
+    :param queue_chunks: called with the chunks that a server holds or no longer holds.
     """
 
     def __init__(
