@@ -172,7 +172,7 @@ def state_survives(device: Device, *, in_wal: bool) -> None:
                 raise AssertionError("the device did not fail")
             for entry in driver.log[500:]:
                 state.apply([entry])
-                if state.is_long:
+                if state.needs_write_back:
                     state.write_back()
             raise AssertionError("nobody heard of the failure")
 

@@ -62,7 +62,7 @@ class FaultTimingTests(SynchronousTestCase):
         """The fault is injected while the transfer is running."""
         struck = threading.Event()
         seen: list[bool] = []
-        self.demo()._interrupt(lambda: seen.append(struck.wait(5)), struck.set)
+        self.demo()._run_with_fault(lambda: seen.append(struck.wait(5)), struck.set)
         self.assertEqual(seen, [True])
 
     def test_transfer_fails(self) -> None:
@@ -71,7 +71,7 @@ class FaultTimingTests(SynchronousTestCase):
         def transfer() -> None:
             raise NoSpace("full")
 
-        self.assertRaises(NoSpace, self.demo()._interrupt, transfer, lambda: None)
+        self.assertRaises(NoSpace, self.demo()._run_with_fault, transfer, lambda: None)
 
 
 class ReportTests(SynchronousTestCase):

@@ -24,14 +24,14 @@ class Silence(test_link.LinkCase):
         """An idle link stays up, with at most one keepalive per interval."""
         sent: list[bytes] = []
         for end in (self.near, self.far):
-            send = end._protocol.ask
+            send = end._protocol.ping
 
             def ask(send: object = send) -> None:
                 sent.append(b"")
                 assert callable(send)
                 send()
 
-            self.patch(end._protocol, "ask", ask)
+            self.patch(end._protocol, "ping", ask)
         self.pass_time(100 * TURN)
         self.assertTrue(self.near.alive and self.far.alive)
         self.assertGreater(len(sent), 30)
