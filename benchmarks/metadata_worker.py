@@ -17,7 +17,7 @@ from twisted.internet import epollreactor
 
 epollreactor.install()
 
-from echo import Asker, Echo, builder  # noqa: E402
+from echo import Echo, EchoClient, builder  # noqa: E402
 from twisted.internet import reactor  # noqa: E402
 from twisted.internet.defer import Deferred, DeferredList  # noqa: E402
 
@@ -105,7 +105,7 @@ class Worker:
         if self._runtime is None:
             tls = load_client(Path(self._config)).tls
             self._runtime = make_runtime(reactor, Credentials(tls.certificate, tls.authority))
-        asker = Asker(in_flight, count)
+        asker = EchoClient(in_flight, count)
         await self._runtime.network.connect(
             Address("127.0.0.1", port), builder(lambda: asker), timeout_seconds=5
         )
