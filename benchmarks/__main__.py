@@ -18,7 +18,6 @@ SUITE = {
     "metadata": "--files 8000 --runs 3",
     "random_reads": "--mib 256 --runs 3",
     "gateway": "--mib 256 --files 1000 --idle 100 --runs 3",
-    "mounted": "--mib 256 --names 2000 --runs 3",
     "failover": "--failovers 5 --handovers 3",
     "healing": "--times 3",
 }
@@ -36,8 +35,7 @@ def main() -> None:
     for name in arguments.names or SUITE:
         print(f"running {name}", file=sys.stderr)
         command = [sys.executable, "-m", f"benchmarks.{name}", *SUITE[name].split()]
-        report = subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout
-        (arguments.folder / f"{name}.json").write_bytes(report)
+        subprocess.run([*command, "--json", arguments.folder / f"{name}.json"], check=True)
 
 
 if __name__ == "__main__":
