@@ -31,7 +31,8 @@ class Trace:
     """The timings of one request at one node.
 
     :param now: a thread-safe clock, in seconds.
-    :param wants_all: whether the caller asked for the timings even if the request is fast.
+    :param wants_all: whether the caller wants the timings in the response even if the request is
+        fast. By default, only slow requests report them.
     :ivar moved_bytes: the bytes that this node sent and received for the request.
     :ivar over: whether the request has been answered.
     """
@@ -79,7 +80,9 @@ class Trace:
         return seconds - self._others_seconds
 
     def spent(self, seconds: float) -> Spent:
-        """Return the timing report for a request that took `seconds`."""
+        """Return the timing report for a request that took `seconds`: the time in each local phase,
+        and the slowest calls to other nodes.
+        """
         found = Spent(microseconds=round(seconds * _MICRO))
         for (node, name), one in sorted(self._aggregate().items(), key=lambda one: -one[1].seconds):
             microseconds = round(one.seconds * _MICRO)

@@ -19,9 +19,10 @@ def hello_of(
     address: str = "",
     wants_heads: bool = False,
 ) -> wire.Hello:
-    """Return the HELLO for a node or client with this identity.
+    """Return the HELLO, the first message on a connection, for a node or client with this identity.
 
-    :param obeyed: a chunk server's fence: the highest lineage and epoch that it has accepted.
+    :param obeyed: a chunk server's fencing token: the highest lineage (a counter that each restore
+        of the metadata increments) and epoch (election term) that it has accepted from a leader.
     :param address: a head's listening address.
     :param wants_heads: whether a client asks for the addresses of the current heads.
     """

@@ -67,7 +67,9 @@ class FirstHead(Head):
 
 
 class _NoUpgrade(RollingUpgrade):
-    """An upgrade stub that rejects newer commands and lets newer fields into the log unchecked."""
+    """A stub for the rolling-upgrade logic, which release 0.1.0 lacks. It rejects commands that
+    later releases added, and lets their new fields into the replicated log unchecked.
+    """
 
     def check(self, command: journal.Command) -> None:
         if _is_later(command):

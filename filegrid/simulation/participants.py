@@ -15,10 +15,11 @@ from filegrid.simulation.faults.operators import Operators
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Participants:
-    """The objects that act on the grid, and their records of what they did.
+    """The simulated clients, operators and fault injectors of one run, and their records of what
+    they did.
 
     :ivar operators: the simulated operators, whose client may send any request.
-    :ivar control: restarts the nodes that a drill has stopped.
+    :ivar control: restarts the nodes that an invariant checker has stopped.
     :ivar damage: the injector of disk faults, which records the replicas that it destroyed.
     :ivar actors: the clients that run the workload.
     :ivar shared: the history of each file that all clients change.

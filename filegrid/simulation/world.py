@@ -1,7 +1,7 @@
 """The simulated grid of one run, with its clock, trace and sources of randomness.
 
-This is the bottom layer of a campaign. Clients, fault injectors and checkers all depend on the
-world, and the world depends on none of them.
+This is the bottom layer of a simulation run. Clients, fault injectors and checkers all depend on
+it, and it depends on none of them.
 """
 
 from __future__ import annotations
@@ -100,7 +100,9 @@ class World:
         self._work_seconds = rng.choice((0.0001, 0.0001, 0.001, 0.005))
 
     def rng(self, what: str) -> random.Random:
-        """Return a separate random generator for one purpose, so that purposes stay independent."""
+        """Return a random generator seeded from the run's seed and the label `what`, so that one
+        component's random draws do not affect another's.
+        """
         return random.Random(f"{self.seed} {what}")
 
     @property
@@ -130,7 +132,9 @@ class World:
             self.failures.append(failure)
 
     def note(self, text: str) -> bool:
-        """Add a fault to the trace. Return True, so that a fault function can return the result."""
+        """Write a description of an injected fault to the run's trace. Always return True, which a
+        fault function can return to report that it had an effect.
+        """
         self.trace.note(f"-- {text}")
         return True
 
@@ -155,8 +159,8 @@ class World:
         return [one.node for one in self.grid.heads if isinstance(one.node, Head)]
 
     def all_heads_vote(self) -> bool:
-        """Return whether every head is running and is a voter, with its current data folder, in the
-        committed membership.
+        """Return whether the running heads are all the heads, and exactly the voters of the
+        committed membership. A head whose disk was wiped does not count until it has rejoined.
         """
         leader = self.grid.leading()
         if leader is None:

@@ -70,7 +70,7 @@ class Verifier:
         self._hasher = blake3()
 
     def update(self, data: bytes) -> None:
-        """Add the next piece of data.
+        """Feed the next bytes of the backup file to the verifier.
 
         :raises IntegrityError: if the header is damaged.
         :raises UnsupportedVersion: if a newer release wrote the backup.
@@ -85,7 +85,7 @@ class Verifier:
         self._length += len(data)
 
     def end(self) -> BackupHeader:
-        """Finish verification and return the header.
+        """Check the backup's length and digest against its header, and return the header.
 
         :raises IntegrityError: if the backup is incomplete or damaged.
         """

@@ -33,8 +33,8 @@ _CHECKSUM_BYTES = 16
 
 
 class BallotFile:
-    """The file that stores a ballot. Its methods block, and only one thread may call them at a
-    time.
+    """The file that stores a node's ballot: its highest epoch (election term) and its vote. Its
+    methods block, and only one thread may call them at a time.
 
     :param path: the file's path in a data folder.
     """
@@ -44,9 +44,11 @@ class BallotFile:
         self._path = path
 
     def read(self) -> Ballot:
-        """Return the stored ballot, or a ballot of epoch 0 if there is none.
+        """Return the stored ballot (election epoch and vote), or a ballot of epoch 0 if there is
+        none.
 
-        :raises IntegrityError: if the file is damaged. The node must rejoin as a new one (R3).
+        :raises IntegrityError: if the file is damaged. The node has then forgotten its vote and
+            could vote twice, so it must rejoin as a new node (R3).
         :raises UnsupportedVersion: if a newer release wrote the file (R24).
         :raises DiskFailed: if the file cannot be read.
         """
@@ -69,8 +71,8 @@ class BallotFile:
         return ballot_from_wire(wire.Ballot.FromString(content[_START.size :]))
 
     def begin(self, lease_seconds: float) -> Ballot:
-        """Read the ballot at startup, and durably record the lease duration that this node may
-        grant.
+        """Read the stored vote at startup, and durably record the duration of the leader leases
+        that this node may grant.
 
         After a restart, the node must not vote until any lease of that duration has expired (R5).
 
@@ -84,9 +86,10 @@ class BallotFile:
         return ballot
 
     def write(self, ballot: Ballot) -> None:
-        """Replace the stored ballot. It is durable when this returns.
+        """Replace the stored ballot (election epoch and vote). It is durable when this returns.
 
-        :raises DiskFailed: if the write failed. The ballot must then not be sent to any node.
+        :raises DiskFailed: if the write failed. The vote must then not be sent to any node, because
+            a restart could forget it.
         """
         content = _START.pack(_MAGIC, _VERSION) + ballot_to_wire(ballot).SerializeToString()
         with grid_errors(self._path):

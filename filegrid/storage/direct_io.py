@@ -33,7 +33,7 @@ class Buffers:
         self._made = 0
 
     def take(self) -> mmap.mmap | None:
-        """Return a buffer, or None if all are in use."""
+        """Take an aligned buffer for direct I/O from the pool, or return None if all are in use."""
         with self._lock:
             if self._spare:
                 return self._spare.pop()

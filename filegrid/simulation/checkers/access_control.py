@@ -18,9 +18,10 @@ MAX_FILES = 20
 
 
 class AccessControlChecker(Checker):
-    """Invariant: once grants exist, a client that has none is denied every request.
+    """Invariant: once any permission has been granted, which turns access control on, a client
+    without permissions is denied every request.
 
-    The restricted client itself checks that limited permissions are not exceeded.
+    :class:`RestrictedClient` separately checks that limited permissions are not exceeded.
     """
 
     promise = PERMISSIONS_INVARIANT

@@ -1,4 +1,4 @@
-"""Check that no node returns to an older epoch."""
+"""Check that no node returns to an older epoch (election term)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 
 class MonotonicEpochsChecker(Checker):
-    """Invariant: the votes of heads and the fences of chunk servers never move backwards (R13).
+    """Invariant: the epoch (election term) of a head's vote, and the highest leader epoch that a
+    chunk server has accepted (its fence), never decrease (R13).
 
     A head that has voted casts no other vote in that epoch or an earlier one. A chunk server that
     has obeyed a head obeys none of an earlier epoch. Both hold across crashes. The exception is a

@@ -17,10 +17,11 @@ PAUSE_SECONDS = 2.5
 
 
 class PartialPartitionChecker(Checker):
-    """Invariant: a node that cannot reach a chunk server does not make it unavailable to others.
+    """Invariant: one node's failure to reach a chunk server does not make that server unavailable
+    to other nodes.
 
-    The drill first cuts all links between chunk servers and writes a file. It then cuts one client
-    off from one server, which must not be marked as faulty for that reason.
+    The checker first cuts all links between chunk servers and writes a file. It then cuts one
+    client off from one server, which must not be marked as faulty for that reason.
     """
 
     promise = "a partial partition does not keep other clients from a chunk server"

@@ -11,10 +11,11 @@ RESUMES_SECONDS = 5.0
 
 
 class PowerLossChecker(Checker):
-    """Invariant: a follower that lost power applies all committed entries soon after it restarts.
+    """Invariant: a follower that lost power applies all committed log entries soon after it
+    restarts.
 
-    This must happen without any new write, because the head may be asked about revocations or
-    become the leader.
+    This must happen without any new write, because the head may be asked which certificates are
+    revoked, or become the leader.
     """
 
     promise = "a restarted head soon has every committed entry"

@@ -30,7 +30,8 @@ _Known: TypeAlias = list[list[Any]]
 
 
 class RestorableChecker(Checker):
-    """Invariant: a grid restored from one head has all files and all unflushed inline data.
+    """Invariant: a grid restored from one head has all files, including unflushed inline data:
+    small-file contents that are in the heads' log but not yet on chunk servers.
 
     The checker copies the leader's disk and corrupts the log in the copy, sparing the entries whose
     data exists nowhere else.
@@ -59,7 +60,9 @@ class RestorableChecker(Checker):
                 raise self.broken(f"{machine.name}, {damage}: {differ[:6]}")
 
     def _damage(self, disk: SimulatedDisk, head: Head) -> str:
-        """Corrupt the log before the first unflushed inline data, and return a description."""
+        """Corrupt a log entry on `disk` that precedes all entries whose file data is not yet on
+        chunk servers, and return a description of the damage.
+        """
         journal = head._log._journal
         needed = min(one.log_index for one in head._namespace._inline.values())
         index = self._random.randint(journal.first_index, needed)
@@ -71,8 +74,8 @@ class RestorableChecker(Checker):
         return f"with log entry {index} corrupted and entries from {needed} onward required"
 
     def _restored(self, disk: SimulatedDisk) -> _Known:
-        """Restore a head from this disk as `filegrid restore` does, and return its files, chunks
-        and unflushed inline data.
+        """Restore a head from this disk as `filegrid restore` does, and return its files, their
+        chunks, and the file data that is not yet on chunk servers.
         """
         header, _ = catch_up(disk, "/data")
         with closing(disk.database(f"/data/{STATE}")) as database:
@@ -89,6 +92,8 @@ class RestorableChecker(Checker):
 
 
 def _known(state: Namespace) -> _Known:
-    """Return the namespace entries, their chunks and the unflushed inline data."""
+    """Return what a restore must preserve: the namespace entries, their chunks, and the small-file
+    data that is still only in the heads' log.
+    """
     waiting = [(place, state.data_of(*place)) for place in sorted(state.unflushed_keys())]
     return [*(state.reads.execute(one).fetchall() for one in (_NAMES, _CHUNKS)), waiting]

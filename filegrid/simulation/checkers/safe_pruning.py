@@ -1,4 +1,6 @@
-"""Check that pruning never removes a good replica in favour of a corrupt one."""
+"""Check that the removal of surplus replicas never drops a good replica in favour of a corrupt
+one.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +71,10 @@ class SafePruningChecker(Checker):
                 )
 
     def _is_long_corrupt(self, chunk: Chunk, name: str) -> bool:
-        """Return whether the replica is corrupt, and was so before any recent verification."""
+        """Return whether the chunk's replica on server `name` has been corrupt for over
+        ``VERIFICATION_GRACE_SECONDS``, so that verifying it before a surplus replica was removed
+        would have found the damage.
+        """
         damaged_at = self.participants.damage.damaged_at.get((name, chunk.id), math.inf)
         if damaged_at >= self._probed_at - VERIFICATION_GRACE_SECONDS:
             return False

@@ -23,7 +23,7 @@ class StalledServerChecker(Checker):
     """Invariant: reads and small writes stay fast while a chunk server stalls with open
     connections.
 
-    This drill runs last, because it leaves the server isolated.
+    This checker runs last, because it leaves the server cut off from the network.
     """
 
     promise = "a stalled chunk server does not block clients"

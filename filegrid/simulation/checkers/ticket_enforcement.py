@@ -1,4 +1,6 @@
-"""Check that chunk servers enforce tickets on direct requests."""
+"""Check that chunk servers require a ticket, the leader's token that authorizes access to a
+chunk.
+"""
 
 from __future__ import annotations
 
@@ -20,8 +22,8 @@ ANSWER_SECONDS = 5.0
 
 
 class TicketEnforcementChecker(Checker):
-    """Invariant: once grants exist, chunk servers reject reads with no ticket or another
-    client's.
+    """Invariant: once access control is on, a chunk server rejects a read that carries no ticket
+    (the leader's access token for the chunk) or another client's ticket.
     """
 
     promise = "with grants, chunk servers serve a client only with a ticket of its own"

@@ -41,7 +41,9 @@ trash retention period by this factor.
 
 
 class PolicyClient(Actor):
-    """A client that works in folders on which an operator sets policies."""
+    """A simulated client that verifies folder policies: the replication factor, quotas and trash
+    retention that an operator sets on its folder.
+    """
 
     def __init__(
         self, world: World, name: str, operator: GridClient, damage: DiskFaultInjector
@@ -108,7 +110,8 @@ class PolicyClient(Actor):
         over_quota: bool = False,
         refusal: type[GridError] | None = None,
     ) -> bool:
-        """Await a change and return whether it was applied. Abandon the folder if that is unknown.
+        """Await a change and return whether it was applied. If the outcome is unknown, the folder's
+        expected state is too, so continue in a new folder.
 
         :param over_quota: whether the quota must reject the change.
         :param refusal: another error with which the change must fail.
@@ -234,7 +237,9 @@ class PolicyClient(Actor):
         over_quota: bool = False,
         refusal: type[GridError] | None = None,
     ) -> TrashEntryModel | None:
-        """Restore a trash entry and return its model, or None if it was not restored."""
+        """Restore a trash entry to `target`. Return the client's record of what the entry should
+        contain, or None if it was not restored.
+        """
         model = self._current_model()
         entry_model = model.find_trash_entry(one)
         what = f"restore {one.id} to {target}"
@@ -293,7 +298,9 @@ class PolicyClient(Actor):
         return self._model
 
     def _content_for(self, model: FolderModel) -> bytes:
-        """Return contents whose length is unique among the folder's files and trash."""
+        """Return new file contents whose length is unique among the folder's files and trash, so
+        that a listed trash entry can be identified by its size.
+        """
         lengths = {len(data) for one in model.trash for data in one.files.values()}
         lengths.update(map(len, model.files.values()))
         while True:

@@ -1,4 +1,6 @@
-"""The policy client's model of a folder, its policy and its trash."""
+"""The expected state of a folder, its policy (replication, quotas, trash retention) and its trash,
+against which :class:`PolicyClient` checks the grid.
+"""
 
 from __future__ import annotations
 
@@ -46,7 +48,8 @@ class FolderModel:
     trash: list[TrashEntryModel] = field(default_factory=list)
 
     def find_trash_entry(self, listed: Trashed) -> TrashEntryModel:
-        """Return the model of a listed trash entry. The match is always unique.
+        """Return the expected trash entry with the same path, file count and size as the one that
+        the grid listed. The match is always unique.
 
         :raises InvariantViolation: if the client never trashed such an entry.
         """

@@ -53,7 +53,9 @@ class GrantedFolder:
 
 
 class RestrictedClient(Actor):
-    """A client whose grants an operator keeps changing."""
+    """A simulated client whose folder permissions an operator keeps changing. It verifies that the
+    grid denies exactly the operations that it is not permitted.
+    """
 
     def __init__(
         self, world: World, name: str, operator: GridClient, others: Sequence[Actor]
@@ -65,7 +67,9 @@ class RestrictedClient(Actor):
         self._may_see_more = False  # an abandoned folder may still be readable
 
     async def prepare(self) -> None:
-        """Create grants, so that only the known clients have access to the grid."""
+        """Turn access control on: grant the other simulated clients full access, and this client
+        write access to its own folder.
+        """
         operator = self._operator
         for name in [*(one.name for one in self._others), *DRILL_CLIENTS]:
             await operator.grant(name, "manage", "/")
@@ -77,7 +81,9 @@ class RestrictedClient(Actor):
         return self._create_folder if len(self._folders) < MAX_FOLDERS else self._act
 
     async def _act(self) -> None:
-        """Run several operations in a row, so that each grant is exercised well."""
+        """Run several random file operations and permission changes in a row, so that each
+        permission is tested by several operations.
+        """
         acts: list[Act] = [
             *(self._grant, self._grant, self._write, self._write, self._write, self._replace),
             *(
@@ -219,7 +225,11 @@ class RestrictedClient(Actor):
     async def _try_change(
         self, what: str, change: Coroutine[Deferred[Any], Any, object], may: bool
     ) -> bool | None:
-        """Await a change and return whether it was applied, or None if the outcome is unknown."""
+        """Await a change and return whether it was applied, or None if the outcome is unknown.
+
+        :param may: whether the client has permission. It is a violation if the grid decides
+            otherwise.
+        """
         refused = False
 
         async def watched() -> None:
@@ -243,7 +253,11 @@ class RestrictedClient(Actor):
     async def _try_query(
         self, path: str, question: Coroutine[Deferred[Any], Any, T], may: bool
     ) -> T | None:
-        """Await a query and return its result, or None if it was denied or not answered."""
+        """Await a read request and return its result, or None if it was denied or not answered.
+
+        :param may: whether the client has permission. It is a violation if the grid decides
+            otherwise.
+        """
 
         async def watched() -> tuple[T | None, NotPermitted | None]:
             try:

@@ -37,7 +37,8 @@ def parts(value: str) -> list[str]:
 
 
 class SharedFiles:
-    """The histories of the files that all clients change.
+    """The operation histories, kept for the linearizability check, of the files that all simulated
+    clients change concurrently.
 
     :ivar histories: the operations on each file, keyed by path.
     """
@@ -58,7 +59,9 @@ class SharedFiles:
 
 
 class SharedFileClient(SharedFolderClient):
-    """A client that operates on the shared files."""
+    """A simulated client that works on files which all clients change concurrently, and records its
+    operations for the linearizability check.
+    """
 
     def __init__(self, world: World, name: str, shared: SharedFiles, trees: SharedTrees) -> None:
         super().__init__(world, name, trees)
@@ -81,7 +84,9 @@ class SharedFileClient(SharedFolderClient):
                 raise
 
     async def _shared_edit(self) -> None:
-        """Edit the version that was read, conditionally, so that no concurrent write is lost."""
+        """Read a shared file and insert a unique value, as a compare-and-swap that fails if another
+        client has changed the file since the read.
+        """
         path, value = self._shared.choose(self._random), self._new_value()
         began, texts = self._world.seconds, ["", ""]
 

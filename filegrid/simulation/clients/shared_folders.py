@@ -40,21 +40,27 @@ REFUSALS = (AlreadyExists, FolderNotEmpty, InvalidRequest, IsAFolder, NoSuchPath
 
 
 class SharedTrees:
-    """The histories of the top-level folders that all clients change."""
+    """The operation histories, kept for the linearizability check, of the top-level folders that
+    all simulated clients change concurrently.
+    """
 
     def __init__(self) -> None:
         self.histories: dict[str, list[Call]] = {}
         self._checked: set[str] = set()
 
     def unchecked_folders(self) -> Iterator[str]:
-        """Yield each top-level folder once, across all callers, for the final check."""
+        """Yield the shared top-level folders that no client has yet listed for the final check, and
+        mark each as taken.
+        """
         for top in self.histories:
             if top not in self._checked:
                 self._checked.add(top)
                 yield top
 
     def now(self) -> str:
-        """Return the top-level folder that is currently in use."""
+        """Return the name of the shared top-level folder that clients currently work in. A new one
+        is started after ``MAX_CALLS`` operations.
+        """
         top = next(reversed(self.histories), "")
         if not top or len(self.histories[top]) >= MAX_CALLS:
             top = f"tree-{len(self.histories)}"
@@ -63,7 +69,9 @@ class SharedTrees:
 
 
 class SharedFolderClient(Actor):
-    """A client that operates on the shared folders."""
+    """A simulated client that works in folders which all clients change concurrently, and records
+    its operations for the linearizability check.
+    """
 
     def __init__(self, world: World, name: str, trees: SharedTrees) -> None:
         super().__init__(world, name)
@@ -123,7 +131,9 @@ class SharedFolderClient(Actor):
     async def _call(
         self, verb: str, arguments: tuple[Any, ...], work: Awaitable[object]
     ) -> Call | None:
-        """Await and record a call. Return the record, or None if the grid refused the call."""
+        """Await a namespace operation and add it to its shared folder's history. Return the record,
+        or None if the grid could not serve the operation.
+        """
         began, ended = self._world.seconds, UNKNOWN
         outcome: object = None
         try:

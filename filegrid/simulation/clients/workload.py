@@ -117,7 +117,9 @@ class WorkloadClient(SharedFileClient):
             self.contents[path] = contents | {content}
 
     async def _append(self) -> None:
-        """Append several times in a row, as to a log, so that appends follow existing extents."""
+        """Append to one file several times in a row, as to a log, to test appends that follow data
+        which an earlier append stored.
+        """
         path = self._some_file()
         for _ in range(APPENDS):
             if path is None or not await self._append_to(path):
@@ -184,7 +186,9 @@ class WorkloadClient(SharedFileClient):
             self._note(target, done, {whole})
 
     async def _rename(self) -> None:
-        """Rename a file. A rename that was applied twice would fail with a missing source."""
+        """Rename a private file. This detects a retried rename that is applied twice, because the
+        second one would fail with a missing source.
+        """
         source = self._some_file()
         if source is None or len(self.contents[source] or ()) != 1:
             return

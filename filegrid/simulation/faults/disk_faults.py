@@ -194,7 +194,9 @@ class DiskFaultInjector:
         return self._world.note(f"fill the disk of {names}")
 
     def _wipe_head(self, fault: ScheduledFault) -> bool:
-        """Wipe a head's disk if all heads are voters and a majority keeps its disks (R3)."""
+        """Wipe a head's disk, but only if all heads are voting members and the others form a
+        majority, so that no committed log entry is lost (R3).
+        """
         machine, heads = self._control.head(fault), len(self._grid.heads)
         if machine is None or not self._world.all_heads_vote() or 2 * (heads - 1) <= heads:
             return False
@@ -205,11 +207,11 @@ class DiskFaultInjector:
         return True
 
     def _old_head(self, fault: ScheduledFault) -> bool:
-        """Roll a head back to a disk snapshot, which the other heads must detect.
+        """Snapshot a head's disk and later roll it back, which the other heads must detect.
 
-        The other heads remember its progress only while they run. The rollback therefore happens
-        only if all heads are up and connected, and faults are suppressed until they have contacted
-        it. Anything more would be a simultaneous failure of several heads (R3).
+        The other heads keep its last log index and epoch only in memory. The rollback therefore
+        happens only if all heads are up and connected, and faults are suppressed until they have
+        contacted it. Anything more would be a simultaneous failure of several heads (R3).
         """
         machine = self._control.head(fault)
         if machine is None or not self._can_roll_back(machine):
@@ -259,8 +261,8 @@ class DiskFaultInjector:
         self._grid.clock.callLater(ROLLBACK_DETECTION_SECONDS, self._replace, machine)
 
     def _replace(self, machine: Machine) -> None:
-        """Wipe and restart a head that is still down after it exited because of an outdated
-        disk.
+        """Wipe and restart a head that is still down because it exited on learning that its disk
+        was rolled back.
         """
         if isinstance(machine.fatal, OutdatedDisk) and machine.node is None:
             self._world.note(f"{machine.name} gets an empty disk")
@@ -321,14 +323,17 @@ class DiskFaultInjector:
         return self._world.note(f"take a snapshot of {machine.name}")
 
     def _record_emptied(self, machine: Machine) -> None:
-        """Record that a server's disks are about to lose their contents."""
+        """Tell the invariant checkers that a fault is about to destroy a server's replicas, so that
+        they do not blame the grid for the loss.
+        """
         self.on_wiped(stored_chunks(machine))
         self.emptied_at[machine.name] = self._world.seconds
 
     def _can_spare(self, machine: Machine) -> bool:
-        """Return whether every chunk has at least two good replicas on other servers.
+        """Return whether this server's disks can safely be wiped: every chunk in use has at least
+        two good replicas on other servers.
 
-        This includes chunks on this server that a client is about to publish.
+        This includes chunks on this server that a client is about to commit to a file.
         """
         named = referenced_chunks(self._grid)
         if named is None:
@@ -342,7 +347,7 @@ class DiskFaultInjector:
         )
 
     def _good(self, chunk_id: ChunkId, holders: set[str]) -> set[str]:
-        """Return the holders whose replica has never been corrupted."""
+        """Return those servers in `holders` whose replica of the chunk no fault has corrupted."""
         return {name for name in holders if (name, chunk_id) not in self.damaged_at}
 
     def _damage(self, fault: ScheduledFault, damage: Callable[[Machine, Chunk], bool]) -> bool:

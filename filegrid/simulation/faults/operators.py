@@ -34,7 +34,8 @@ DRAIN_TIMEOUT_SECONDS = 120.0
 
 
 class Operators:
-    """The operators' actions. Each action returns whether it had anything to do.
+    """The administrative actions of simulated operators, such as adding, draining and removing
+    nodes. Each action returns whether it had anything to do.
 
     :ivar client: a client with an operator certificate.
     """
@@ -61,7 +62,8 @@ class Operators:
         }
 
     async def settle(self) -> None:
-        """Finish or undo pending operations, which must succeed once all faults are cleared.
+        """Complete pending additions and removals of nodes, and cancel all drains. This must
+        succeed once all faults are cleared.
 
         :raises InvariantViolation: if a removal does not finish in time.
         """

@@ -78,7 +78,9 @@ class FileContent:
         self._unsynced.clear()
 
     def uncache(self) -> None:
-        """Evict the cache, so that readers see the on-disk bytes plus any unsynced changes."""
+        """Evict the file from the simulated page cache, so that readers no longer see data that a
+        failed sync lost. Changes made since that sync stay visible.
+        """
         if self._stored is not None:
             shown = bytes(self.data)
             self.data[:] = self._stored[: len(shown)].ljust(len(shown), b"\0")
@@ -98,7 +100,9 @@ class FileContent:
         return copy
 
     def crash(self, rng: random.Random) -> None:
-        """Lose, keep or tear the unsynced changes. The result is durable."""
+        """Simulate a power loss: the file's unsynced changes are randomly lost, kept or partly
+        written. The result is durable.
+        """
         fate = rng.choice(("lost", "kept", "torn"))
         if self._unsynced or self._stored is not None:
             changes, self.data = self._unsynced, self._durable()
@@ -175,7 +179,9 @@ def _remove(file: int, paths: Sequence[str]) -> None:
 
 @cache
 def _nothing() -> sqlite3.Connection:
-    """Return the image of an empty database."""
+    """Return a shared, empty in-memory database: the state to which a crash reverts a database that
+    was never synced.
+    """
     return sqlite3.connect(":memory:", check_same_thread=False)
 
 
@@ -295,7 +301,9 @@ class Database:
         return copy
 
     def crash(self) -> None:
-        """Keep the current state or return to an earlier commit. The result is durable."""
+        """Simulate a power loss: keep the database's current state, or revert to a commit no older
+        than the last synced one. The result is durable.
+        """
         self.end()
         image = self._random.choice((self._synced, self._later, self._keeper))
         if image is not self._keeper:
@@ -339,11 +347,13 @@ class Folder:
         self.durable: dict[str, Node] = {}
 
     def add(self, name: str, node: Node) -> None:
-        """Add an entry durably."""
+        """Add a directory entry that survives a crash without a sync."""
         self.nodes[name] = self.durable[name] = node
 
     def take(self, name: str) -> Node:
-        """Remove an entry durably and return it."""
+        """Remove a directory entry, with no sync needed to survive a crash, and return its file,
+        folder or database.
+        """
         self.durable.pop(name, None)
         return self.nodes.pop(name)
 
@@ -363,7 +373,9 @@ class Folder:
         return copy
 
     def crash(self, rng: random.Random) -> None:
-        """Revert to the durable entries, and apply the crash to each of them."""
+        """Simulate a power loss: revert to the durable directory entries, and simulate it in each
+        file, subfolder and database.
+        """
         self.nodes = dict(self.durable)
         for name in sorted(self.nodes):
             node = self.nodes[name]
