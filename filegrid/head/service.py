@@ -74,7 +74,7 @@ class Head:
     """One head server. It is fully loaded when constructed, and :meth:`start` begins serving.
 
     :param identity: the identity in its certificate, which expires at `certificate_expires_ms`.
-    :param ballot: the ballot last stored in `ballots`.
+    :param ballot: its election epoch and vote, as last stored in the file `ballots`.
     :param create: whether this head may create the grid if its log is empty (R1).
     :param on_fatal: called once if the log can no longer be written. The process must then exit.
     """

@@ -33,8 +33,10 @@ Rows: TypeAlias = Sequence[tuple[ChunkId, bytes]]
 
 
 class ReplicaTable:
-    """Rows sorted by chunk id. Each has a fingerprint of `FINGERPRINT_BYTES` bytes and at least one
-    server number below `MAX_SERVERS`.
+    """A map from chunk ids to the servers that hold them, sorted by id.
+
+    Each row has a fingerprint of `FINGERPRINT_BYTES` bytes, which detects replicas that differ, and
+    at least one server number below `MAX_SERVERS`.
     """
 
     def __init__(self) -> None:
@@ -54,7 +56,7 @@ class ReplicaTable:
             yield from self._blocks[index].runs(part)
 
     def add(self, rows: Rows, server: int) -> list[ChunkId]:
-        """Add a server to these rows, creating those that do not exist.
+        """Record that a server holds these chunks, creating the rows that do not exist.
 
         :returns: the ids of the rows that already had a different fingerprint, which they keep.
         """
@@ -128,7 +130,9 @@ class ReplicaTable:
 
 
 class _Block:
-    """Rows stored as three columns: id suffixes, fingerprints, and zero-padded server codes."""
+    """Adjacent rows of the replica table, stored as three columns: chunk id suffixes, fingerprints,
+    and zero-padded two-byte server numbers (codes).
+    """
 
     __slots__ = ("_codes", "_codes_bytes", "_fingerprints", "_id_bytes", "_ids", "_prefix")
 

@@ -116,8 +116,9 @@ class Roster:
 
     @property
     def complete(self) -> bool:
-        """Whether every server has reported to this head or is dead, and the evaluation of their
-        chunks has started. Until then, the grid's condition is "unknown" (R18).
+        """Whether every chunk server has reported its chunks to this head or is dead, and the check
+        of those chunks' replica counts has started. Until then, the grid's health is "unknown"
+        (R18).
         """
         return (self._leadership is None or self._leadership.was_accounted) and all(
             server.reported or self._liveness.state(server.name) is State.DEAD for server in self
@@ -142,7 +143,8 @@ class Roster:
         return State.SUSPECT if state is State.LIVE and self.suspicion(name) else state
 
     def learn_heads(self, addresses: list[str]) -> None:
-        """Set the addresses of the added heads, which servers receive when they join.
+        """Set the addresses of the heads added since the grid was configured. Chunk servers receive
+        them when they join.
 
         Connected servers get them from the leader's heartbeats. A server may be unable to reach the
         leader or may not know it yet, so a standby head makes all its servers rejoin.
@@ -155,7 +157,9 @@ class Roster:
                 server.link.close()
 
     def all_have_ticket_keys(self) -> bool:
-        """Whether every live server can check this head's tickets."""
+        """Whether every live chunk server has the keys that verify tickets, the signed tokens with
+        which clients access chunks.
+        """
         return all(one.has_ticket_keys for one in self if self.state(one.name) is State.LIVE)
 
     def is_gone(self, name: str) -> bool:
@@ -174,7 +178,7 @@ class Roster:
     @property
     def refused(self) -> dict[str, str]:
         """The error for each chunk server that was refused because it has seen a later epoch or
-        lineage than this leader's.
+        lineage (restore generation) than this leader's.
         """
         return self._leadership.refused if self._leadership is not None else {}
 
@@ -184,11 +188,15 @@ class Roster:
             self._suspicion.report(name, reporter, reason, self._runtime.clock.seconds())
 
     def away_seconds(self, name: str) -> float:
-        """Return the time left in a stopped server's maintenance window, or 0 if it has none."""
+        """Return how much longer a cleanly stopped chunk server may stay away before it counts as
+        dead (its maintenance window), or 0 if it has no such window.
+        """
         return self._liveness.away_seconds(name, self._runtime.clock.seconds())
 
     def stop_waiting(self) -> None:
-        """End all maintenance windows and the repair delay, at an operator's request."""
+        """Stop waiting for absent chunk servers, at an operator's request: end all maintenance
+        windows and the repair delay that follows a mass failure.
+        """
         self._liveness.give_up(self._runtime.clock.seconds())
         self._repair_delay.cancel()
 
@@ -306,7 +314,8 @@ class Roster:
         return frame_pb2.Done()
 
     def _refuse_newer_epoch(self, name: str, hello: frame_pb2.Hello) -> None:
-        """Refuse a chunk server that has seen a later epoch or lineage than this leader's.
+        """Refuse a chunk server that has seen a later epoch or lineage (restore generation) than
+        this leader's.
 
         Unless a newer leader has been elected meanwhile, the heads' disks must have been rolled
         back.
@@ -446,7 +455,7 @@ class Roster:
             _log.info("{name} reported all its chunks", name=server.name)
 
     def _queue_chunks(self, chunk_ids: Iterable[bytes]) -> None:
-        """Queue reported chunks for evaluation.
+        """Queue the chunks that a server reported for a check of their replica counts.
 
         This is skipped until all servers have reported to a new leader, which then scans
         everything.

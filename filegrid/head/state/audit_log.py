@@ -1,9 +1,9 @@
 """The audit log of recent changes, which `filegrid watch` and `filegrid events --who` read.
 
 Each change is recorded in the transaction that makes it, so every leader has the same gapless
-sequence. Change numbers increase by one. A restore from backup starts a new lineage, whose first
-number no earlier lineage can reach, so a watcher that saw changes undone by the restore always
-detects the gap.
+sequence. Change numbers increase by one. After a restore from backup they jump to a number that the
+earlier history cannot reach, so a watcher that saw changes undone by the restore always detects the
+gap.
 """
 
 from __future__ import annotations

@@ -61,7 +61,9 @@ class AuthorizedView:
 
     @property
     def _reads(self) -> sqlite3.Connection:
-        """The current read connection, which can change while a request waits."""
+        """The metadata database's current read connection, which can change while a request
+        waits.
+        """
         return self._view.reads
 
     # Permissions
@@ -95,7 +97,9 @@ class AuthorizedView:
         return found.id if found.is_folder else found.parent
 
     def _find_known(self, names: Sequence[str]) -> NodeRow | None:
-        """Look up a path with one query if it exists in a folder cached as readable."""
+        """Return the file or folder at a path with one query, if the permission cache shows that
+        the caller may read it. Otherwise, or for a symbolic link, return None.
+        """
         found = find_at_once(self._reads, names)
         if found is None or symlinks.target(found):
             return None

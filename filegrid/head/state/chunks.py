@@ -75,7 +75,9 @@ class ChunkRecord(NamedTuple):
 
     @property
     def chunk_index(self) -> int:
-        """The index in the file of this chunk, or of the chunk that this extent belongs to."""
+        """The index of this chunk in its file. For an extent (a piece appended to a chunk), the
+        index of that chunk.
+        """
         return decode_position(self.position)[0]
 
 
@@ -121,7 +123,7 @@ class ChunkView:
         return inline_view.data_of(self.reads, self._inline, (content_id, index))
 
     def inline_in_memory(self, content_id: bytes) -> InlineData | None:
-        """Return a content's inline data if it is in memory, without querying the database."""
+        """Return a file version's inline data if it is in memory, without querying the database."""
         return self._inline.get(content_id)
 
     def unflushed_keys(self, content_id: bytes | None = None) -> list[ChunkKey]:
@@ -146,7 +148,9 @@ class ChunkView:
         )
 
     def chunk(self, chunk_id: bytes) -> ChunkRecord | None:
-        """Return a chunk's record, or None if it is unknown, only staged or already collected."""
+        """Return a chunk's record, or None if the chunk is unknown, belongs to an uncommitted
+        upload, or has been garbage-collected.
+        """
         with self.moment():
             row = self.reads.execute(_CHUNK, (chunk_id,)).fetchone()
             if row is not None:
@@ -155,7 +159,9 @@ class ChunkView:
         return _released(row) if row is not None else None
 
     def records(self, chunk_ids: Sequence[bytes]) -> dict[ChunkId, ChunkRecord]:
-        """Return the records of many chunks, omitting unknown, staged and collected ones."""
+        """Return the records of many chunks, omitting those that are unknown, belong to an
+        uncommitted upload, or have been garbage-collected.
+        """
         found: dict[ChunkId, ChunkRecord] = {}
         with self.moment():
             for start in range(0, len(chunk_ids), MAX_VARIABLES):
@@ -216,20 +222,24 @@ class ChunkView:
     # Paths and origins
 
     def path_of(self, content_id: bytes) -> str:
-        """Return the current path of a content's file, or "" if it is trashed or purged."""
+        """Return the current path of a file version, or "" if it is trashed or purged."""
         with self.moment():
             row = self.reads.execute(_COUNT, (content_id,)).fetchone()
             return self._path_to(row[1]) if row else ""
 
     def _path_to(self, node: int) -> str:
-        """Return a node's path, the backup label for a stored backup, or "" if it is trashed."""
+        """Return the path of a file or folder, or "" if it is trashed. A metadata backup stored in
+        the grid has no path, and gets the placeholder `STORED_AS`.
+        """
         names = names_to(self.reads, node)
         if names is not None:
             return join_path(names)
         return STORED_AS if stored_backups.is_backup(self.reads, node) else ""
 
     def origin(self, record: ChunkRecord) -> ChunkOrigin:
-        """Return the origin metadata that is stored with each replica of a chunk."""
+        """Return the description of a chunk's file that is stored with each replica: the path,
+        version, chunk layout and the chunk's position.
+        """
         index, start = decode_position(record.position)
         origin = ChunkOrigin(content_id=record.content_id, index=index)
         with self.moment():

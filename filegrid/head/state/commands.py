@@ -219,7 +219,7 @@ class CommandDispatcher:
             self._audit_log.record(entry, kind, path, text=text)
 
     def finish(self) -> None:
-        """Write everything that was buffered during the transaction."""
+        """Write all buffered changes to the metadata database before the transaction commits."""
         self._tree.end()
         self._contents.end()
         self._trash.write()
@@ -228,7 +228,9 @@ class CommandDispatcher:
         self._registers.save()
 
     def forget(self) -> None:
-        """Discard all buffers and caches after a rollback."""
+        """Discard the state machine's buffered changes and cached rows after a transaction
+        rollback.
+        """
         self._tree.forget()
         self._contents.forget()
         self._trash.forget()

@@ -142,7 +142,9 @@ class Contents:
             raise InvalidRequest("this content has already been published", content_id.hex())
 
     def new_chunks(self, refs: Iterable[wire.ChunkRef], session: SessionId) -> list[Chunk]:
-        """Return the chunks after checking that they are new and belong to `session` (R14)."""
+        """Return the chunks that a client uploaded, after checking that their ids are unused and
+        were allocated by `session` (R14).
+        """
         chunks = [Chunk.from_wire(ref) for ref in refs]
         if not chunks:
             return chunks
@@ -172,7 +174,9 @@ class Contents:
         return {row[0] for sql in _USED_CHUNKS for row in read_rows(self._database, sql, keys)}
 
     def check_free(self, content_id: bytes, first: int, count: int) -> None:
-        """Check that no chunks have been staged at these positions."""
+        """Check that an upload has not already staged (registered ahead of its commit) any of the
+        `count` chunks from index `first` on.
+        """
         if first > MAX_INTEGER - count:
             raise InvalidRequest("the chunk index is out of range", content_id.hex())
         places = (content_id, first, first + count)
@@ -182,7 +186,9 @@ class Contents:
             )
 
     def check_staged(self, content_id: bytes, first: int, end: int) -> None:
-        """Check that the staged chunks occupy exactly the positions `first` to `end` - 1."""
+        """Check that the chunks that an upload staged (registered ahead of its commit) have exactly
+        the indexes `first` to `end` - 1.
+        """
         if first == end and content_id in self._unused:
             return
         count, low, high = self._database.execute(_STAGED_RANGE, (content_id,)).fetchone()
@@ -192,10 +198,12 @@ class Contents:
     def check_manifest(
         self, publish: wire.Publish, replication: int, base: bytes, chunks: Sequence[Chunk]
     ) -> int:
-        """Check that a manifest is consistent, and return its number of chunks.
+        """Check that a new file version's chunks match its size and digest, and return their
+        number.
 
-        :param base: the content whose first `publish.inherited_chunks` chunks are inherited.
-        :param chunks: the new chunks, followed by the added extent if there is one.
+        :param base: the previous version, whose first `publish.inherited_chunks` chunks are reused.
+        :param chunks: the new chunks, followed by the extent (the piece appended to the last reused
+            chunk) if there is one.
         """
         size, chunk_bytes = publish.size, publish.chunk_bytes
         if not 1 <= replication <= MAX_REPLICATION:
@@ -243,7 +251,8 @@ class Contents:
         yield from ((chunk.length, chunk.digest) for chunk in chunks)
 
     def check_kept(self, publish: wire.Publish, base: bytes) -> None:
-        """Check that an append can extend the last chunk of the base version.
+        """Check that an append can add a piece (extent) to the last chunk of `base`, the previous
+        file version.
 
         The bytes that the append keeps must exist, and the chunk must be below its extent limit.
         """
@@ -262,7 +271,9 @@ class Contents:
             raise InvalidRequest(f"a chunk can have at most {MAX_EXTENTS} extents", publish.path)
 
     def check_changed(self, publish: wire.Publish) -> None:
-        """Check that a write replaces only chunks of the base version, in order and once each."""
+        """Check that a partial overwrite replaces only chunks of the previous file version, in
+        order and once each.
+        """
         if not publish.changed:
             return
         places = [one.index for one in publish.changed]
@@ -301,10 +312,12 @@ class Contents:
     ) -> list[ChunkId]:
         """Commit a file version's manifest, and return the ids of its newly referenced chunks.
 
-        :param node: the file that the content belongs to.
+        :param node: the file that the version belongs to.
         :param asked: whether the writer set the replication explicitly.
-        :param chunks: the new chunks, followed by the added extent if there is one.
-        :param changed: the chunks that replace inherited ones.
+        :param base: the previous version, whose leading chunks are reused.
+        :param chunks: the new chunks, followed by the extent (the piece appended to the last reused
+            chunk) if there is one.
+        :param changed: the chunks that overwrite reused ones.
         """
         content_id, first = publish.content_id, publish.first_index
         new = self._continue(publish, base, changed) if first else []
@@ -336,7 +349,9 @@ class Contents:
     def _continue(
         self, publish: wire.Publish, base: bytes, changed: Sequence[Chunk]
     ) -> list[ChunkId]:
-        """Add a content's inherited, replaced and staged chunks; return the new chunk ids."""
+        """Add to a new file version the chunks that it reuses from `base`, those that overwrite
+        them, and those registered earlier in the upload. Return the ids of the new chunks.
+        """
         content_id = publish.content_id
         new: list[ChunkId] = []
         if publish.first_index > first_new(publish):
@@ -360,7 +375,9 @@ class Contents:
         return new
 
     def _add_extent(self, publish: wire.Publish, base: bytes, added: Chunk) -> None:
-        """Add a chunk that consists of a prefix of the base version's chunk and a new extent."""
+        """Record a chunk that an append extended: the kept prefix of the previous version's chunk,
+        followed by the separately stored piece (extent) `added`.
+        """
         content_id, index, kept = publish.content_id, publish.inherited_chunks, publish.kept_bytes
         self.write()
         self._database.execute(
@@ -386,7 +403,8 @@ class Contents:
     def purge(
         self, content_id: bytes, limit: int, released: list[ChunkId], less_wanted: list[ChunkId]
     ) -> int:
-        """Purge up to `limit` chunks in order, and after the last one the content itself.
+        """Delete up to `limit` chunks from a file version's manifest in order, and after the last
+        one the version itself.
 
         :param released: receives the chunks that become unreferenced.
         :param less_wanted: receives the chunks whose remaining references need fewer replicas.
@@ -404,12 +422,12 @@ class Contents:
     def merge_extents(
         self, extent: bytes, index: int, chunk: Chunk, released: list[ChunkId]
     ) -> int:
-        """Replace the extents of chunk `index` with one merged chunk.
+        """Replace the separately stored pieces (extents) of chunk `index` with one merged chunk.
 
-        :param extent: the id of the last extent. Every content that has it in that chunk is
+        :param extent: the id of the last extent. Every file version that has it in that chunk is
             updated.
         :param released: receives the extents that become unreferenced.
-        :returns: the number of contents updated.
+        :returns: the number of file versions updated.
         """
         places = first_extent(index), first_extent(index + 1)
         count = 0
@@ -464,7 +482,11 @@ class Contents:
         return self._database.execute(statement, (chunk_id,)).rowcount
 
     def end_uploads(self, session: int, below: int = 2**64 - 1) -> None:
-        """Delete a session's staged chunks and tombstones with numbers lower than `below`."""
+        """Delete the uncommitted chunk lists and the chunk tombstones of a session's ended uploads.
+
+        :param below: a session numbers its chunk and file version ids consecutively; only those
+            with lower numbers are deleted.
+        """
         self.write()
         ended = unique_id(SessionId(session), 0), unique_id(SessionId(session), below)
         for (content_id,) in self._database.execute(_STAGED_BELOW, ended).fetchall():
@@ -494,7 +516,9 @@ class Contents:
         self._unused.clear()
 
     def forget(self) -> None:
-        """Discard the buffers after a rollback."""
+        """Discard the buffered manifests and uncommitted inline data changes after a transaction
+        rollback.
+        """
         self._unused.clear()
         self._new_contents.clear()
         self._new_chunks.clear()

@@ -148,7 +148,7 @@ class Copies:
         return change.replication or policy.replication or entry.command.replication
 
     def _share(self, content_id: bytes, sources: Sequence[NodeRow]) -> int:
-        """Reference all chunks of the sources from a new content, and return their number."""
+        """Add all chunks of the source files to the copy's manifest, and return their number."""
         self._contents.write()
         count = 0
         rows: list[Row] = []

@@ -32,17 +32,23 @@ SHIFTED_POSITION = (
 
 
 def extent_position(index: int, start: int) -> int:
-    """Return the position of the extent of chunk `index` that starts at byte `start`."""
+    """Return the `chunks` table's position for the extent (appended piece) that starts at byte
+    `start` of chunk `index`.
+    """
     return (index + 1) * _STRIDE + start // BLOCK_BYTES
 
 
 def first_extent(index: int) -> int:
-    """Return the lower bound of the positions of the extents of chunk `index`."""
+    """Return the lowest position in the `chunks` table that an extent (appended piece) of chunk
+    `index` can have.
+    """
     return (index + 1) * _STRIDE - _STRIDE // 2
 
 
 def decode_position(position: int) -> tuple[int, int | None]:
-    """Decode a position into a chunk index and an extent offset, which is None for a chunk row."""
+    """Decode a position in the `chunks` table into a chunk index and the byte offset of an extent
+    (appended piece) in that chunk. The offset is None for the chunk's own row.
+    """
     if position < _STRIDE // 2:
         return position, None
     index = (position + _STRIDE // 2) // _STRIDE - 1

@@ -183,7 +183,9 @@ class FileCommands:
     def _new_chunks(
         self, change: wire.Publish, session: SessionId
     ) -> tuple[list[Chunk], list[Chunk]]:
-        """Validate and return the appended chunks, and those that replace inherited chunks."""
+        """Validate a write's uploaded chunks, and return two lists: those that it adds, and those
+        that overwrite chunks of the previous file version.
+        """
         if change.data_digest:  # inline data; testing `data` itself would copy it
             return [], []
         if not change.kept_bytes and not change.changed:
@@ -212,7 +214,10 @@ class FileCommands:
         return policy.replication or entry.command.replication, False
 
     def _check_base(self, change: wire.Publish, old: NodeRow | None, path: str) -> bytes:
-        """Check that `old` may be replaced (R11); return the content id to inherit chunks from."""
+        """Check that a write may replace the file `old` and expects its current version (R11).
+
+        :returns: the content id of `old` if the write reuses its chunks, otherwise b"".
+        """
         version = change.base_version or change.if_version
         check_free(old, path, replace=change.replace, version=version)
         check_version(old, change.if_version, path)

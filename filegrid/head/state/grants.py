@@ -66,7 +66,9 @@ _WAYS = f"""WITH RECURSIVE way(at) AS (
 
 
 class Grant(NamedTuple):
-    """A grant with the path of its folder, as listed."""
+    """An entry in a listing of grants: one client name's permission on a folder, with the folder's
+    path.
+    """
 
     folder: int
     who: str
@@ -238,8 +240,8 @@ class Grants:
         self.forget()
 
     def keep_closed(self) -> None:
-        """Keep access control enabled after a folder's deletion or a non-operator removed
-        grants.
+        """Add a placeholder grant if deleting a folder, or a non-operator's revocation, removed the
+        last one. A grid without grants would allow all access.
         """
         keep_closed(self._database)
         self.forget()

@@ -45,7 +45,9 @@ class InlineLookup(ChainMap[bytes, InlineData]):
     """
 
     def get(self, key: bytes, default: Any = None) -> Any:
-        """Look up a key once in each map. ChainMap.get looks twice, which would race."""
+        """Return a file version's inline data, looking once in each map. ChainMap.get looks twice,
+        and another thread could remove the key in between.
+        """
         in_memory, taken = self.maps
         return in_memory.get(key) or taken.get(key, default)
 
@@ -110,9 +112,9 @@ class InlineStore:
         self._count(1, len(inline.data))
 
     def share(self, shared: Sequence[Row]) -> None:
-        """Copy the inline data of existing contents to a new content.
+        """Copy the inline data of existing file versions to a new version that reuses their chunks.
 
-        :param shared: rows of (new content, source content, chunk offset in the new content, number
+        :param shared: rows of (new version, source version, chunk offset in the new version, number
             of leading source chunks to copy).
         """
         if self._registers.now.inline_contents:

@@ -29,7 +29,9 @@ _ANOTHER = "ask an operator to create a new one with 'filegrid invite'"
 
 
 class InvitationRow(NamedTuple):
-    """An invitation for one role and name."""
+    """A stored invitation, which lets one node or client obtain a certificate with this role and
+    name.
+    """
 
     role: str
     name: str
@@ -63,7 +65,9 @@ class InvitationCommands:
         return journal.Outcome(count=self._database.execute(_EXPECT, row).rowcount)
 
     def join(self, change: wire.Welcome, entry: journal.Entry) -> journal.Outcome:
-        """Redeem an invitation. Idempotent for the same key, since a response can be lost."""
+        """Redeem an invitation to join the grid. Idempotent for the same public key, since a
+        response can be lost.
+        """
         expected = find(self._database, change.invitation)
         if expected is None:
             raise unknown_invitation()
@@ -96,6 +100,8 @@ def revoke(database: sqlite3.Connection, name: str) -> None:
 
 
 def delegate(database: sqlite3.Connection) -> wire.Delegate | None:
-    """Return the delegated authority with which heads sign certificates."""
+    """Return the intermediate certificate authority with which heads sign certificates, or None if
+    there is none.
+    """
     row = database.execute(_DELEGATE).fetchone()
     return None if row is None else wire.Delegate.FromString(row[0])

@@ -57,7 +57,9 @@ class ListedKey(NamedTuple):
 
 
 class _Step(NamedTuple):
-    """An entry of a folder. For a subfolder, only keys from the suffix `start` on are listed."""
+    """A file or subfolder that an S3 listing visits. In a subfolder, the listing begins at `start`,
+    a key relative to that subfolder.
+    """
 
     key: bytes
     node: NodeRow
@@ -145,11 +147,13 @@ def _behind(group: bytes) -> bytes:
 
 
 class _Walk:
-    """A preorder traversal of the folder tree from the key `start`.
+    """A preorder traversal of the folder tree for an S3 listing, from the key `start` on.
 
     It yields (key, node), or (key, None) for a folder that is not itself an S3 key.
 
-    :param is_group: selects, by key, further folders to yield with their node.
+    :param mark: the metadata name that marks a folder as a key.
+    :param is_group: returns whether a folder is listed as a common prefix. Such a folder is also
+        yielded with its node.
     """
 
     def __init__(

@@ -93,12 +93,16 @@ class Namespace(NamespaceView):
 
     @property
     def log_time_ms(self) -> int:
-        """The log time of the last applied entry, for the applying thread only."""
+        """The replicated clock's time in the last applied log entry. Only the thread that applies
+        entries may read it.
+        """
         return self._registers.now.log_time_ms
 
     @property
     def is_open(self) -> bool:
-        """Whether the grid has no grants. Cached, because every read checks it."""
+        """Whether the grid has no access grants, so that every client has full access. Cached,
+        because every read checks it.
+        """
         return self._is_open
 
     def seen_by(self, asker: journal.Asker) -> AuthorizedView:
@@ -198,7 +202,8 @@ class Namespace(NamespaceView):
         return self._dispatcher.inline.replay(entries)
 
     def add_inline_placeholders(self) -> None:
-        """Insert placeholders for inline data that the log has lost too.
+        """Insert empty placeholders for inline data that is missing from both the database and the
+        log.
 
         Apply the remaining entries next, then call :meth:`mark_inline_lost`.
         """

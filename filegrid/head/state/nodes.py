@@ -178,7 +178,9 @@ def _path_query(steps: int) -> str:
 
 
 def existing(found: NodeRow | None, names: Sequence[str]) -> NodeRow:
-    """Return `found`, or raise NoSuchPath if it is None."""
+    """Return `found`, the result of looking up the path `names`, or raise NoSuchPath if it is
+    None.
+    """
     if found is None:
         raise NoSuchPath("no such file or folder", join_path(names))
     return found

@@ -239,10 +239,10 @@ class Policies:
         return self._resize(node, wanted or default_replication)
 
     def apply(self, limit: int, default_replication: int) -> tuple[int, list[bytes]]:
-        """Scan up to `limit` nodes in the queued folders and update their replication.
+        """Apply pending replication policy changes to up to `limit` existing files and folders.
 
-        :returns: the number of nodes scanned, which is `limit` if more may remain, and the contents
-            whose replication changed.
+        :returns: the number scanned, which is `limit` if more may remain, and the ids of the file
+            versions whose replica count changed.
         """
         changed: list[bytes] = []
         left = limit

@@ -172,8 +172,8 @@ class PermissionChecker:
         self._discard(change.path, asker)
 
     def _restore_trash(self, change: wire.RestoreTrash, asker: journal.Asker) -> None:
-        """Require the permissions of a move from the item's original folder, since ids are
-        guessable.
+        """Check that the caller may restore a trash entry. Entry ids are guessable, so this
+        requires the same permissions as a move from the original folder to the target.
         """
         node, path = self._trash.find(change.trash_id)
         if right_at(self._database, asker, node.id) < Right.READ:

@@ -30,13 +30,17 @@ ROWS = "(ROWS)"
 
 
 def write_rows(database: sqlite3.Connection, statement: str, rows: Sequence[Row]) -> None:
-    """Run the statement for all rows."""
+    """Execute an SQL statement in batches, binding many rows at a time to its ``(ROWS)``
+    placeholder.
+    """
     for batch in _batches(rows):
         database.execute(_expand(statement, len(batch), len(batch[0])), _flat(batch))
 
 
 def read_rows(database: sqlite3.Connection, statement: str, keys: Sequence[Row]) -> Iterator[Row]:
-    """Yield the statement's results for all keys."""
+    """Yield the results of an SQL query, binding many keys at a time to its ``(ROWS)``
+    placeholder.
+    """
     for batch in _batches(keys):
         yield from database.execute(_expand(statement, len(batch), len(batch[0])), _flat(batch))
 

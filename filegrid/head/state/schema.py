@@ -359,7 +359,7 @@ class RegisterFile:
         self.load()
 
     def load(self) -> None:
-        """Reload the registers from the last committed transaction."""
+        """Reload the grid-wide counters and identifiers from the last committed transaction."""
         self.now = read_registers(self._database)
         self._saved = dict(self._database.execute(_READ_META))
 

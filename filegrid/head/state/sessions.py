@@ -43,9 +43,10 @@ _DROP_RESULTS = "DELETE FROM results WHERE session = ?"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Session:
-    """A live session.
+    """A live client session.
 
-    :ivar ended_below: uploads with lower numbers have ended and can no longer be published.
+    :ivar ended_below: the session numbers its chunk and file version ids consecutively. Those with
+        lower numbers belong to ended uploads and can no longer be committed.
     """
 
     id: SessionId
@@ -55,7 +56,9 @@ class Session:
     ended_below: int
 
     def may_publish(self, unique: bytes) -> bool:
-        """Return whether this session can still publish a chunk or content id (R14)."""
+        """Return whether this session can still commit a chunk or file version id, because the
+        upload that allocated it has not ended (R14).
+        """
         return unique >= unique_id(self.id, self.ended_below)
 
     def is_due(self, log_time_ms: int) -> bool:
@@ -90,9 +93,11 @@ def is_answered(database: sqlite3.Connection, once: wire.Once) -> bool:
 
 
 def was_opened(registers: Registers, session: SessionId) -> bool:
-    """Return whether a session, live or ended, was opened since the last restore (R12, R14).
+    """Return whether a client session, live or ended, was opened since the grid was last restored
+    from a backup (R12, R14).
 
-    Sessions from before a restore count too, once an operator has discarded their unknown chunks.
+    Earlier sessions count too, once an operator has allowed the garbage collection of their chunks
+    that the restored metadata does not list.
     """
     lineage, counter = lineage_of(session), session & ((1 << _COUNTER_BITS) - 1)
     if lineage != registers.lineage:
@@ -119,10 +124,10 @@ class _CachedSession:
 
 
 class Sessions:
-    """The state machine's session table.
+    """The state machine's table of client sessions and the results of their requests.
 
-    Results and acknowledgements are buffered and written once per group by :meth:`write`, because a
-    busy client sends an acknowledgement with every change.
+    Results and acknowledgements are buffered and written once per batch of log entries by
+    :meth:`write`, because a busy client sends an acknowledgement with every change.
     """
 
     def __init__(self, database: sqlite3.Connection, registers: RegisterFile) -> None:
@@ -154,7 +159,9 @@ class Sessions:
         return self._database.execute(_RENEW, values).rowcount
 
     def first_open(self, session: SessionId) -> bytes:
-        """Return the lowest chunk or content id that a live session can still publish (R14)."""
+        """Return the lowest chunk or file version id that a live session can still commit. Lower
+        ids belong to uploads that have ended (R14).
+        """
         return unique_id(session, self._known[session].ended_below)
 
     def is_due(self, session: int) -> bool:
@@ -162,7 +169,9 @@ class Sessions:
         return found is not None and found.is_due(self._registers.now.log_time_ms)
 
     def may_publish(self, unique: bytes) -> bool:
-        """Return whether the session that created an id is alive and can still publish it (R14)."""
+        """Return whether a chunk or file version id can still be committed: the session that
+        allocated it is alive and has not ended the upload (R14).
+        """
         found = get_session(self._database, session_of(unique))
         return found is not None and found.may_publish(unique)
 

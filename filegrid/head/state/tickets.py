@@ -1,4 +1,6 @@
-"""The signing secrets and current period of chunk tickets (:mod:`filegrid.auth.tickets`)."""
+"""The secrets that sign chunk tickets, the tokens with which clients access chunks, and the current
+rotation period (:mod:`filegrid.auth.tickets`).
+"""
 
 from __future__ import annotations
 
@@ -31,10 +33,11 @@ def find(database: sqlite3.Connection) -> tuple[TicketKeys, int]:
 
 
 def invalidate_all(database: sqlite3.Connection) -> None:
-    """Invalidate all existing chunk tickets when the ticket secret is next rotated.
+    """Make all existing chunk tickets (clients' access tokens) expire when their signing secret is
+    next rotated.
 
-    The leader starts that period soon, once for all permissions revoked at about the same time.
-    Clients that still have access then request new tickets.
+    The leader rotates it soon, once for all permissions revoked at about the same time. Clients
+    that still have access then request new tickets.
     """
     database.execute(_END)
 

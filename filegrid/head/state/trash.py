@@ -38,7 +38,9 @@ def is_due(database: sqlite3.Connection, log_time_ms: int) -> bool:
 
 
 def original_folder(database: sqlite3.Connection, node: int) -> int:
-    """Return a trashed node's original folder, or 0 if the grid had no grants at the time."""
+    """Return the id of the folder from which a file or folder was trashed. It is recorded only for
+    permission checks, so it is 0 if the grid had no access grants at the time.
+    """
     row = database.execute(_ORIGIN, (node,)).fetchone()
     return row[0] if row is not None else 0
 
@@ -122,7 +124,7 @@ class Trash:
         write_rows(self._database, _PUT_ORIGIN, origins)
 
     def forget(self) -> None:
-        """Discard the buffered entries after a rollback."""
+        """Discard the buffered trash entries after a transaction rollback."""
         self._pending.clear()
         self._origins.clear()
 

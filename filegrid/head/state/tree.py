@@ -56,7 +56,7 @@ class FolderTree:
     # Queries
 
     def fetch(self, paths: Iterable[Sequence[str]]) -> None:
-        """Prefetch the nodes at these paths in one batch."""
+        """Load the files and folders at these paths into the cache in one batch."""
         wanted: dict[NodeKey, None] = {}
         for names in paths:
             folder, depth = self._nearest(names[:-1])
@@ -245,7 +245,7 @@ class FolderTree:
             self._parents[node.id] = node.parent
 
     def write(self) -> None:
-        """Write the buffered nodes and attributes."""
+        """Write the buffered files, folders and attributes to the metadata database."""
         attributes, self._attributes = self._attributes, {}
         write_rows(self._database, _SET_ATTRIBUTES, list(attributes.items()))
         changed, self._changed = self._changed, {}
@@ -279,12 +279,16 @@ class FolderTree:
         self._seen.clear()
 
     def end(self) -> None:
-        """Write all buffers at the end of a transaction."""
+        """Write the buffered folder tree changes and totals, and drop the cached rows, at the end
+        of a transaction.
+        """
         self.write_totals()
         self._seen.clear()
 
     def forget(self) -> None:
-        """Discard the buffers and caches after a rollback."""
+        """Discard the folder tree's buffered changes and cached rows after a transaction
+        rollback.
+        """
         for kept in (self._folders, self._seen, self._changed, self._attributes, self._deltas):
             kept.clear()
         self._parents = {ROOT: 0}

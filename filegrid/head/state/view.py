@@ -94,7 +94,7 @@ class RegisteredServer:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NamespaceTotals:
-    """The totals of the namespace, which are maintained incrementally."""
+    """The grid's numbers of files, bytes and chunks, which are maintained incrementally."""
 
     files: int
     bytes: int
@@ -259,7 +259,8 @@ class NamespaceView(ChunkView):
         return is_answered(self.reads, once)
 
     def publishable(self, uniques: Iterable[Unique]) -> Iterator[Unique]:
-        """Yield those unpublished chunk or content ids that a later command could still publish.
+        """Yield those uncommitted chunk or file version ids that an upload in progress could still
+        commit.
 
         That requires a live session that has not ended the upload (R14).
         """
@@ -305,11 +306,13 @@ class NamespaceView(ChunkView):
         ]
 
     def delegate(self) -> Delegate | None:
-        """Return the authority with which heads sign certificates, if one was delegated."""
+        """Return the intermediate certificate authority with which heads sign certificates, or None
+        if there is none.
+        """
         return invitations.delegate(self.reads)
 
     def invitation(self, invitation: bytes) -> invitations.InvitationRow | None:
-        """Return the invitation with this id, if any."""
+        """Return the invitation to join the grid that has this id, if any."""
         return invitations.find(self.reads, invitation)
 
     def revocations(self) -> list[Revocation]:
@@ -321,7 +324,9 @@ class NamespaceView(ChunkView):
         return access_keys.find(self.reads, access_key)
 
     def secret_of(self, access_key: str) -> str | None:
-        """Return a key's secret, or None if the key is unknown or a restore dropped the secret."""
+        """Return an S3 access key's secret, or None if the key is unknown or was restored from a
+        backup, which omits secrets.
+        """
         return access_keys.secret_of(self.reads, access_key)
 
     def listed_keys(self) -> list[AccessKey]:
@@ -341,7 +346,9 @@ class NamespaceView(ChunkView):
         return revocations.is_known(self.reads, name)
 
     def ticket_keys(self) -> tuple[wire.TicketKeys, int]:
-        """Return the ticket keys and the start of their period (see :func:`.tickets.find`)."""
+        """Return the keys that sign chunk access tickets, and the time of their last rotation (see
+        :func:`.tickets.find`).
+        """
         return tickets.find(self.reads)
 
     def counts(self) -> NamespaceTotals:
@@ -371,7 +378,7 @@ class NamespaceView(ChunkView):
         return events.elections(self.reads)
 
     def last_event(self, node: str, kinds: Sequence[Event.Kind.ValueType]) -> Event | None:
-        """Return a node's most recent event of one of these kinds."""
+        """Return the most recent event of one of these kinds about the server named `node`."""
         return events.last_event(self.reads, node, kinds)
 
     def last_change(self) -> int:
@@ -390,5 +397,7 @@ class NamespaceView(ChunkView):
             return audit_log.changes_after(self.reads, number, limit)
 
     def registers(self) -> Registers:
-        """Return the grid id, lineage, applied epoch and index, log time and other registers."""
+        """Return the grid-wide values in the metadata database, such as the grid id, restore
+        generation (lineage), applied epoch and index, and log time.
+        """
         return read_registers(self.reads)
