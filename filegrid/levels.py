@@ -167,15 +167,16 @@ def check_level_supported(level: int, release: str) -> None:
 
 
 def release_of(hello: frame_pb2.Hello | None) -> str:
-    """Return the release named in a node's HELLO, or an empty string if the node is not
-    connected.
+    """Return the FileGrid release that a node announced in its HELLO (the first message on a
+    connection), or an empty string if the node is not connected.
     """
     return (hello.release or RELEASES[Level.FIRST]) if hello is not None else ""
 
 
 def supported_level(hello: frame_pb2.Hello | None) -> int:
-    """Return the highest feature level that a head supports, according to its HELLO. The first
-    release announces none, and supports level 1.
+    """Return the highest feature level of the replicated log that a head supports, according to its
+    HELLO (the first message on a connection). The first release announces none, and supports level
+    1.
     """
     return hello.log_level if hello is not None and hello.log_level else Level.FIRST
 

@@ -66,7 +66,9 @@ _ID = struct.Struct(">QQ")
 
 
 def unique_id(session: SessionId, number: int) -> bytes:
-    """Return the chunk or content id for a session and a number."""
+    """Build a 16-byte chunk id or content id (the id of one version of a file's contents) from a
+    client session's id and a sequence number that is unique in that session.
+    """
     return _ID.pack(session, number)
 
 
@@ -76,13 +78,17 @@ def session_of(unique: bytes) -> SessionId:
 
 
 def number_of(unique: bytes) -> int:
-    """Return the per-session number in a chunk or content id."""
+    """Return the second half of a chunk id or content id: the sequence number that distinguishes it
+    from the other ids that the same client session created.
+    """
     number: int = _ID.unpack(unique)[1]
     return number
 
 
 class ChunkLayout(Enum):
-    """The form in which a chunk of a file is stored."""
+    """The form in which a chunk of a file is stored: whole on chunk servers, in several pieces on
+    chunk servers, or inline with the metadata.
+    """
 
     STORED = "stored"
     """On chunk servers, under the chunk's own id."""
@@ -105,15 +111,17 @@ class Chunk(NamedTuple):
 
     @property
     def layout(self) -> ChunkLayout:
-        """The chunk's layout. Only a stored chunk has an id."""
+        """How this chunk is stored: whole, in pieces (extents), or inline with the metadata. Only a
+        chunk that is stored whole has an id.
+        """
         if self.id:
             return ChunkLayout.STORED
         return ChunkLayout.EXTENTS if self.parts else ChunkLayout.INLINE
 
     @property
     def stored(self) -> tuple[Chunk, ...]:
-        """The chunks on chunk servers that hold this chunk's data: the chunk itself, its extents,
-        or none if the data is inline at the heads.
+        """The chunks on chunk servers that hold this chunk's data: the chunk itself, the pieces
+        (extents) that it consists of, or none if the data is inline with the metadata.
         """
         match self.layout:
             case ChunkLayout.STORED:
@@ -139,7 +147,8 @@ class Chunk(NamedTuple):
 
 
 class Extent(NamedTuple):
-    """An extent: a stored chunk that holds one byte range of a file's chunk.
+    """One piece of a file's chunk that is stored in pieces, as after an append. The piece is itself
+    a chunk on chunk servers, with its own id.
 
     :ivar start: the offset in the file's chunk, a multiple of 64 KiB. The extent is valid up to the
         start of the next one. The first extent may start before the file's chunk does.
@@ -150,7 +159,9 @@ class Extent(NamedTuple):
 
 
 def extent_ends(starts: Sequence[int], length: int) -> list[int]:
-    """Return the end offset of each extent in a chunk of `length` bytes."""
+    """Return the end offset of each piece (extent) of a chunk of `length` bytes, given their start
+    offsets. Each ends where the next starts.
+    """
     return [*starts, length][1:]
 
 
@@ -165,12 +176,13 @@ _EMPTY_BLOCK_DIGEST = digest_over([_EMPTY_DIGEST])
 
 
 def digest_of(data: bytes | memoryview) -> Digest:
-    """Return the digest of a chunk of at most one block."""
+    """Return the chunk digest of data that fits in one 64 KiB block."""
     return digests_of(data)[0]
 
 
 def digests_of(data: bytes | memoryview, *, among_many: bool = False) -> tuple[Digest, Digest]:
-    """Return the chunk digest and the file digest of data that fits in one block.
+    """Return the chunk digest and the file digest of data that fits in one 64 KiB block. The first
+    is the hash of the block's hash, and the second is the hash of the first.
 
     :param among_many: whether the caller hashes many inputs in a row, which makes AVX-512
         instructions worthwhile: see :func:`hash_into`.

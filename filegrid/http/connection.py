@@ -355,18 +355,21 @@ class Connection(Protocol):
 
     @property
     def has_excess(self) -> bool:
-        """Whether the buffered input cannot be the start of a request. See
-        :attr:`.Parser.has_excess`.
+        """Whether the bytes buffered after a request body cannot be the start of another request,
+        which means that the body was longer than declared.
         """
         return self._parser.has_excess
 
     def take(self) -> Event | None:
-        """Return the parser's next event without waiting, or None if more input is needed."""
+        """Return the next parsed part of a request (headers, body data or end of body) without
+        waiting, or None if more input is needed.
+        """
         return self._parser.next()
 
     async def event(self, left_seconds: Callable[[], float]) -> Event:
-        """Wait for the parser's next event.
+        """Wait for the next parsed part of a request: headers, body data or end of body.
 
+        :param left_seconds: returns the time that remains for waiting.
         :raises TimeoutError: if no input arrives in the remaining time.
         """
         while (event := self._parser.next()) is None:
@@ -436,7 +439,9 @@ class _Body:
         return event
 
     async def _wait(self) -> Event:
-        """Wait for more of the body, charging the wait to the time budget."""
+        """Wait for more of the request body, and deduct the wait from the time that a slow client
+        is allowed (:data:`BODY_SECONDS`).
+        """
         clock = self._connection.clock
         since = clock.seconds()
         latest_at = since + self._budget_seconds

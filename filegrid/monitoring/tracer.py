@@ -35,7 +35,7 @@ _log = Logger()
 
 
 class Tracer:
-    """The request tracer of one node or client.
+    """Times the requests of one node or client, assigns them ids, and logs the slow ones.
 
     :param now: returns the time of a thread-safe clock, in seconds.
     :ivar slow_seconds: the duration from which a request is logged; 0 disables logging.
@@ -55,7 +55,10 @@ class Tracer:
         self._logged_since = 0.0
 
     def begin(self, *, wants_all: bool = False) -> Trace:
-        """Start the trace of an incoming request."""
+        """Start timing an incoming request, and return its trace, which has a new request id.
+
+        :param wants_all: whether to produce a timing breakdown even if the request is fast.
+        """
         return Trace(next(self._ids) % _IDS or 1, self.now, wants_all)
 
     def end(self, trace: Trace, seconds: float, what: str, who: object) -> Spent | None:

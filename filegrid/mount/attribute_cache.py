@@ -91,23 +91,28 @@ class AttributeCache:
 
     @property
     def moment(self) -> int:
-        """The invalidation counter. Read it before requesting a listing, and pass it to
-        :meth:`listed`.
+        """A counter that increases whenever cached attributes are invalidated. Read it before
+        requesting a folder listing and pass it to :meth:`listed`, which then ignores a listing that
+        may be stale.
         """
         return self._drops
 
     def listed(self, moment: int, stats: Iterable[Stat]) -> None:
-        """Cache the entries of a folder listing, unless the invalidation counter has changed since
-        the listing was requested.
+        """Cache the attributes from a folder listing, unless a concurrent change may have made them
+        stale.
+
+        :param moment: the value of the invalidation counter :attr:`moment` before the listing was
+            requested.
         """
         if moment == self._drops:
             for stat in stats:
                 self._keep(stat.path, stat)
 
     def changed(self, path: str, stat: Stat | None, *, below: bool = False) -> None:
-        """Record the new state of a path that this mount has changed.
+        """Cache the new attributes of a path that this mount has changed; None means that it no
+        longer exists.
 
-        :param below: also invalidate all paths below it.
+        :param below: also discard the cached attributes of all paths below it.
         """
         self._forget(path, below=below)
         self._keep(path, stat)
@@ -124,7 +129,10 @@ class AttributeCache:
             self._bound_complete()
 
     def drop(self, path: str, *, below: bool = False) -> None:
-        """Invalidate a path, so that the next lookup asks the grid."""
+        """Discard the cached attributes of a path, so that the next lookup asks the grid.
+
+        :param below: also discard those of all paths below it.
+        """
         self._forget(path, below=below)
         if _folder_of(path) in self._complete:
             self._unsure.add(path)

@@ -86,7 +86,7 @@ def serve(
     read_only: bool,
     ready: Callable[[], None],
 ) -> None:
-    """Mount a tree, and block until it is unmounted.
+    """Mount `tree`, a folder of the grid, through FUSE, and block until it is unmounted.
 
     :param name: the file system name that mount(8) and df(1) show.
     :param for_all: whether other users of this machine may access the mount.
@@ -246,10 +246,11 @@ class Operations:
         return 0
 
     def flush(self, path: str | None, info: Any) -> int:
-        """Publish a file on close(2), the last call that can report an error to the program.
+        """Commit a file's changes to the grid on close(2), the last call that can report an error
+        to the program.
 
         A child process closes the descriptors that it inherited, possibly while its parent is still
-        writing. A changed file is therefore only published by a process that has written to it.
+        writing. A changed file is therefore only committed by a process that has written to it.
         """
         file = self._files[info.fh]
         if not file.changed_by or calling_process() in file.changed_by:
@@ -340,8 +341,8 @@ class Operations:
 
 
 def _note_change(file: OpenFile) -> None:
-    """Record that the calling process changed a file. Writeback of mapped pages has no such
-    process.
+    """Record that the process behind this FUSE request wrote to a file, so that its close(2)
+    commits the file. Writeback of mapped pages has no such process.
     """
     if process := calling_process():
         file.changed_by.add(process)

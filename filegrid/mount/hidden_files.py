@@ -28,7 +28,8 @@ _log = Logger()
 
 
 class PendingRemovals:
-    """The paths of hidden files that are about to be removed or replaced.
+    """The paths of open files whose removal from the grid is briefly delayed, in case a rename is
+    about to replace them atomically.
 
     :param remove: removes a path from the grid.
     """
@@ -44,13 +45,15 @@ class PendingRemovals:
         return path in self._waiting
 
     def add(self, path: str) -> None:
-        """Schedule the removal of a path, unless :meth:`is_replaced` cancels it in time."""
+        """Remove an unlinked open file from the grid after a short delay, unless
+        :meth:`is_replaced` reports first that a rename replaces it.
+        """
         self._waiting[path] = []
         self._calls[path] = self._clock.callLater(REPLACED_SECONDS, self._begin, path)
 
     def is_replaced(self, path: str) -> bool:
-        """Cancel a removal because a rename replaces the file. Return False if none was
-        scheduled.
+        """Cancel the delayed removal of the open file at `path`, because a rename replaces it.
+        Return False if none was scheduled.
         """
         call = self._calls.pop(path, None)
         if call is None:
@@ -59,7 +62,9 @@ class PendingRemovals:
         return True
 
     def over(self, path: str) -> None:
-        """Mark a path as removed or replaced, and wake its waiters."""
+        """Mark the delayed removal of `path` as finished, because the file was removed or replaced,
+        and wake the operations that wait for it.
+        """
         for one in self._waiting.pop(path, ()):
             one.callback(None)
 
@@ -75,7 +80,7 @@ class PendingRemovals:
                 await waiting
 
     async def finish(self) -> None:
-        """Wait for all pending removals."""
+        """Wait until all delayed removals of open files have finished."""
         await self.wait_for_removal("/", below=True)
         await self._tasks.finish()
 

@@ -10,12 +10,13 @@ from filegrid.runtime import Bytes
 
 
 class OpenFile(FileEditor):
-    """The one editor that all processes share for a file, as they share the kernel's page cache.
+    """A file that is open through the mount. All processes share this one object and its
+    uncommitted writes, as they share the kernel's page cache.
 
     :param ahead: the mount's read-ahead cache.
     :param noted: called with each new version, and whether another client wrote that version.
     :ivar users: the number of open handles.
-    :ivar changed_by: the processes that have written since the last publication.
+    :ivar changed_by: the processes that have written since the file was last committed to the grid.
     :ivar last_change: the last change of its path by another client since the last version.
     :ivar replaced: the content id of the version that another client has replaced.
     """

@@ -63,7 +63,9 @@ class MountTree:
         self._attributes.start()
 
     async def stop(self) -> None:
-        """Finish pending removals and close all files. Unpublished changes are discarded."""
+        """Finish the delayed removals of open files, and close all files. Changes that are not yet
+        committed to the grid are discarded.
+        """
         await self._removals.finish()
         await self._attributes.stop()
         await self._tasks.stop()
@@ -132,7 +134,8 @@ class MountTree:
     async def create(
         self, path: str, mode: int, *, is_exclusive: bool = False, truncate: bool = False
     ) -> OpenFile:
-        """Open a new file, which appears in the grid when it is published; :meth:`release` it.
+        """Open a new file, which appears in the grid only when it is published (committed), as on
+        close or fsync. Close it with :meth:`release`.
 
         :param is_exclusive: publishing fails if another client has created the path (O_EXCL).
         :param truncate: publishing replaces a file that another client has created (O_TRUNC).
@@ -163,8 +166,8 @@ class MountTree:
     async def release(self, file: OpenFile) -> None:
         """Close one handle of a file.
 
-        Closing the last handle publishes any remaining changes, such as writes through a memory
-        mapping.
+        Closing the last handle commits any remaining changes to the grid, such as writes through a
+        memory mapping.
         """
         file.users -= 1
         if file.users:
@@ -183,8 +186,8 @@ class MountTree:
     async def truncate(self, path: str, size: int, file: OpenFile | None = None) -> None:
         """Set the size of a file.
 
-        :param file: the caller's open handle, if any. The change is then published later, with the
-            file.
+        :param file: the caller's open handle, if any. The new size is then committed to the grid
+            later, with the file's other changes.
         """
         if file is not None:
             await file.truncate(size)
@@ -254,8 +257,8 @@ class MountTree:
                 self._removals.over(goal)
 
     async def hide_replaced(self, path: str, hidden: str) -> None:
-        """Hide an open file that another client has replaced or removed. Its readers keep the old
-        version.
+        """Move an open file that another client has replaced or removed to the local name `hidden`.
+        This frees its path, while its readers keep the old version.
         """
         place, goal = self._grid_path(path), self._grid_path(hidden)
         file = self._files.get(place)
@@ -347,7 +350,9 @@ class MountTree:
         ]
 
     def _record(self, place: str, stat: Stat | None, *, below: bool = False) -> None:
-        """Update the cache after this mount has created, moved or removed an entry."""
+        """Update the attribute cache and the parent folder's mtime after this mount has created,
+        moved or removed an entry.
+        """
         self._attributes.changed(place, stat, below=below)
         self._attributes.record_folder_change(place, self._now_ns())
 
@@ -355,7 +360,7 @@ class MountTree:
         return round(self._client.runtime.wall_seconds() * NANOSECONDS)
 
     def _on_new_version(self, file: OpenFile, stat: Stat, is_foreign: bool) -> None:
-        """Record the new version of an open file.
+        """Update the attribute cache with the new version of an open file.
 
         :param is_foreign: another client wrote the version, so the kernel's attributes are stale.
         """
@@ -383,7 +388,10 @@ class MountTree:
         self._record(place, None)  # nothing was below it
 
     async def _hide(self, place: str, hidden: str) -> None:
-        """Hide an open file that is being removed or replaced. See :mod:`.hidden_files`."""
+        """Move an open file that is being removed or replaced to libfuse's temporary name `hidden`,
+        locally only, and schedule the removal of its old path from the grid. See
+        :mod:`.hidden_files`.
+        """
         file = self._files[place]
         if file.is_sent:  # uploaded data is readable only once published
             await file.publish()

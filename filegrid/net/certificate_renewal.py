@@ -75,7 +75,9 @@ class Renewal:
         self._loop.start()
 
     async def stop(self, wait_seconds: float = 0) -> None:
-        """Stop, after waiting up to the given time for a renewal in progress."""
+        """Stop renewing the certificate, after waiting up to `wait_seconds` for a renewal in
+        progress.
+        """
         self._loop.stop()
         if wait_seconds and len(self._tasks):
             finishing = Deferred.fromCoroutine(self._tasks.finish())
@@ -126,7 +128,8 @@ def is_due(certificate: x509.Certificate, now: float) -> bool:
 
 
 def renews_itself(credentials: Credentials, now: float) -> bool:
-    """Return whether a user's certificate came from an invitation and can be replaced in place.
+    """Return whether a user's certificate is renewed automatically: it must have been obtained by
+    joining the grid with an invitation, and its folder must be writable.
 
     Other certificates are not renewed, because the operator chose their lifetime.
 
@@ -139,7 +142,8 @@ def renews_itself(credentials: Credentials, now: float) -> bool:
 async def ask_heads(
     runtime: Runtime, heads: Iterable[Address], hello: frame_pb2.Hello, request: wire.Renew
 ) -> wire.Renewed:
-    """Send a renewal request to whichever head is the leader.
+    """Ask the leader to renew this process's certificate, trying each head until the leader is
+    found.
 
     :raises Unavailable: if the leader cannot be reached.
     :raises GridError: if the leader rejects the request.

@@ -51,7 +51,9 @@ _log = Logger()
 
 
 class Electorate(Protocol):
-    """The set of voters and this node's log position. On a head, both come from the log."""
+    """The election's view of the voting members and of this node's last log entry. On a head, both
+    come from the replicated log.
+    """
 
     @property
     def voters(self) -> frozenset[Member]: ...
@@ -148,7 +150,7 @@ class ElectionDriver:
         await self._diallers.stop()
 
     def learn(self, addresses: Iterable[Address]) -> None:
-        """Also connect to these members. Known addresses are ignored."""
+        """Also connect to the election members at these addresses. Known addresses are ignored."""
         self._diallers.learn(addresses)
 
     # Queries.
@@ -166,7 +168,9 @@ class ElectionDriver:
         return ""
 
     def may_serve(self) -> bool:
-        """Return whether this node is the leader and holds the lease right now (R5)."""
+        """Return whether this node is the leader and its leader lease has not expired, so that no
+        other node can be serving as leader (R5).
+        """
         return self._runtime.clock.seconds() < self._serves_until
 
     def is_silent(self, member: Member) -> bool:
@@ -182,7 +186,9 @@ class ElectionDriver:
         return self._bully.accepts_entries_from(leader, epoch)
 
     def link_to(self, member: Member) -> Link | None:
-        """Return the link to exactly this incarnation of a member, if it is up (R2)."""
+        """Return the connection to a member, or None if it is down. A node with the same name but a
+        new data folder (another incarnation) does not match (R2).
+        """
         for dialler in self._diallers:
             if dialler.link is not None and self._member_of(dialler.link) == member:
                 return dialler.link
@@ -244,7 +250,9 @@ class ElectionDriver:
             self._configure()
 
     def admit(self, learners: Iterable[Member]) -> None:
-        """Announce the leader to these non-voting members too."""
+        """Set the non-voting members (learners) to which the leader announces itself, in addition
+        to the voters.
+        """
         self._learners = frozenset(learners)
         self._configure()
 
@@ -329,6 +337,8 @@ class ElectionDriver:
 
 
 def peer_member(link: Link) -> Member:
-    """Return the member at the other end of a link, with the incarnation in its hello (R2)."""
+    """Return the election member at the other end of a connection: its name and its incarnation, an
+    id that changes if its data folder is recreated (R2).
+    """
     assert link.peer_hello is not None
     return Member(link.peer.name, link.peer_hello.incarnation)

@@ -36,7 +36,9 @@ boot_seconds: Callable[[], float] = partial(time.clock_gettime, _CLOCK_BOOTTIME)
 
 @implementer(IReactorTime)
 class BootClock:
-    """The reactor's timers, with a clock that never jumps and keeps running in suspend (R5)."""
+    """The reactor's timers, with a clock that never jumps and keeps running while the machine is
+    suspended, so that leader leases expire on time (R5).
+    """
 
     seconds = staticmethod(boot_seconds)
 
@@ -54,7 +56,8 @@ class BootClock:
 
 
 class ReactorThreads:
-    """The real :class:`filegrid.runtime.Threads`: a thread pool, and one thread per lane.
+    """The production implementation of :class:`filegrid.runtime.Threads`: a thread pool, plus
+    dedicated named threads (lanes) that each run their calls in order.
 
     Use it only from the reactor thread. Threads are started on demand.
 
@@ -81,8 +84,8 @@ class ReactorThreads:
         return self._lanes[name]
 
     def more(self) -> None:
-        """Grow the pool by its original size, to replace threads that are blocked on a lost
-        disk.
+        """Grow the thread pool by its original size, to replace threads that are stuck in I/O on a
+        failed disk.
         """
         if not self._stopped:
             max_threads = self._pool.max + self._max_threads
@@ -109,7 +112,9 @@ class ReactorThreads:
 
 
 class _Lane:
-    """One thread with a SimpleQueue. A round trip costs less than half that of a Twisted pool."""
+    """A dedicated thread that runs its calls in order, from a SimpleQueue. A round trip costs less
+    than half that of a Twisted pool.
+    """
 
     def __init__(self, threads: ReactorThreads, name: str) -> None:
         self._name = name

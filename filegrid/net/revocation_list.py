@@ -28,7 +28,9 @@ _log = Logger()
 
 
 class RevokedList:
-    """One node's copy of the revocation list. The constructor blocks to read the file."""
+    """One node's copy of the list of revoked certificates. The constructor blocks to read it from
+    disk.
+    """
 
     def __init__(self, runtime: Runtime, folder: DataFolder) -> None:
         self._runtime = runtime
@@ -74,7 +76,8 @@ class RevokedList:
 
 
 def read_revoked(disk: Disk, folder: str) -> list[wire.Revocation]:
-    """Read the list in the data folder of a chunk server or health node. This call blocks.
+    """Read the list of revoked certificates in the data folder of a chunk server or health node.
+    This call blocks.
 
     :raises IntegrityError: if the list is damaged.
     :raises UnsupportedVersion: if a newer release wrote the list.

@@ -19,9 +19,10 @@ LEND_SECONDS = 5.0
 async def open_local(
     runtime: Runtime, pool: DataPool, address: Address, chunk_id: ChunkId, ticket: bytes = b""
 ) -> tuple[LentFile, wire.Lent] | None:
-    """Return a chunk's open file and its offsets, or None if the server is on another machine.
+    """Obtain a chunk's open file from a chunk server on this machine. Return it with the server's
+    response, which gives the offsets in the file, or None if the server is on another machine.
 
-    :param ticket: a client's ticket for the chunk, if one is required.
+    :param ticket: the token that authorizes a client to read the chunk, if one is required.
     :raises NoSuchChunk: if the server does not have the chunk.
     :raises GridError: if the server refuses, or the descriptor cannot be received.
     """

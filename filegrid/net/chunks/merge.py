@@ -1,4 +1,4 @@
-"""Merge extents of existing chunks into one new chunk.
+"""Concatenate byte ranges (extents) of existing chunks into one new chunk.
 
 The extents are read from whichever servers hold them, and the new chunk is written through an
 ordinary pipeline. The data is not verified here: the head checks the digest of the result.
@@ -22,7 +22,8 @@ SILENCE_SECONDS = 8.0
 async def assemble(
     pool: DataPool, order: wire.Assemble, pause: Callable[[int], Awaitable[None]]
 ) -> wire.Written:
-    """Write the merged chunk that `order` describes.
+    """Concatenate the byte ranges (extents) of existing chunks that the head's request `order`
+    lists, and write them to chunk servers as one new chunk.
 
     :param pause: awaited with the size of each read, for throttling.
     :raises Unavailable: if an extent cannot be read from any of its sources.
@@ -40,7 +41,9 @@ async def assemble(
 async def _read(
     pool: DataPool, pieces: Sequence[wire.Assemble.Piece], offset: int, length: int
 ) -> bytes:
-    """Read up to `length` bytes at `offset`, stopping at the end of the extent there."""
+    """Read up to `length` bytes at `offset` in the concatenation of the chunk ranges `pieces`,
+    trying each replica in turn. The read stops at the end of the range that contains `offset`.
+    """
     for piece in pieces:
         if offset < piece.length:
             break

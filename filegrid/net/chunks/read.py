@@ -25,10 +25,12 @@ async def fetch_chunks(
     timeout_seconds: float,
     came: Callable[[int], None] = lambda _: None,
 ) -> list[memoryview | GridError]:
-    """Return each chunk's unverified data, or the server's error for that chunk.
+    """Read several small chunks from one chunk server. Return each chunk's data, without verifying
+    its digest, or the server's error for that chunk.
 
     :param chunks: at most one batch (:mod:`filegrid.chunk.small_batch`).
-    :param tickets: a client's ticket for each chunk, or empty if none are required.
+    :param tickets: the token that authorizes a client to read each chunk, or empty if none are
+        required.
     :param came: called with the number of bytes each time data arrives.
     :raises GridError: if the whole request fails.
     """
@@ -61,7 +63,7 @@ async def fetch_chunks(
 async def fetch_range(
     pool: DataPool, address: Address, request: wire.ReadChunk, *, timeout_seconds: float
 ) -> bytes:
-    """Return the requested range, unverified and without block digests."""
+    """Read one byte range of a chunk from a chunk server. No checksums are returned or verified."""
     link = await pool.acquire(address)
     sink = _Sink(request.length)
     try:
@@ -85,9 +87,11 @@ async def fetch_ranges(
     *,
     timeout_seconds: float,
 ) -> list[memoryview]:
-    """Return several ranges of a chunk, unverified, in one request if the server supports that.
+    """Read several byte ranges of a chunk, in one request if the chunk server supports that. No
+    checksums are verified.
 
     :param ranges: the offset and length of each range.
+    :param ticket: the token that authorizes a client to read the chunk, if one is required.
     """
     link = await pool.acquire(address)
     at_once = len(ranges) if supported_level(link.peer_hello) >= Level.INLINE else 1

@@ -54,12 +54,14 @@ async def store_chunk(
     reached: Callable[[int], None] = lambda _: None,
     at_most: Callable[[float], float] = lambda seconds: seconds,
 ) -> tuple[wire.Written, Digest]:
-    """Send a chunk of `request.most_bytes` bytes. Return the pipeline's response and the digest.
+    """Write a chunk of `request.most_bytes` bytes through a pipeline of chunk servers. Return the
+    pipeline's response and the chunk's digest.
 
     :param address: the first server of the pipeline.
     :param read: returns the chunk's data for an offset and a length.
     :param reached: called with the number of bytes sent so far.
-    :param at_most: may shorten the inactivity timeout for the first server.
+    :param at_most: given the inactivity timeout for the first server, returns the timeout to use,
+        which may be shorter.
     """
     link = await pool.acquire(address)
     failed: list[BaseException] = []
@@ -94,7 +96,9 @@ async def _send(
     hasher: ChunkHasher,
     reached: Callable[[int], None],
 ) -> None:
-    """Send the data and its digest, stopping early if a response arrives."""
+    """Send a chunk's data and digest to the first server of the write pipeline, stopping early if a
+    response arrives.
+    """
     offset = 0
     while offset < length and not exchange.answer.called:
         view = memoryview(await read(offset, min(READ_BYTES, length - offset)))

@@ -233,12 +233,15 @@ class Authority:
         return Delegate.make(self.certificate, self._key, _date(self._wall_seconds()))
 
     def newest(self, name: str) -> int | None:
-        """Return the Unix time from which a name's newest certificate is valid, or None."""
+        """Return the Unix time from which the newest certificate issued to the user or node `name`
+        is valid, or None if there is none.
+        """
         files = [self._record(role, name) for role in Role]
         return max((_valid_from(file) for file in files if file.exists()), default=None)
 
     def note_revoked(self, name: str, until: int) -> None:
-        """Record that a name's certificates with a start time up to `until` are revoked.
+        """Record that all certificates of the user or node `name` whose validity starts at or
+        before the Unix time `until` are revoked.
 
         Certificates issued afterwards get a later start time.
         """

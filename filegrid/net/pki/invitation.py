@@ -165,9 +165,12 @@ def invited_builder(
     first: datetime,
     last: datetime,
 ) -> x509.CertificateBuilder:
-    """Return a builder for the unsigned certificate of an invitation.
+    """Return a builder for the unsigned temporary certificate in an invitation, with which a new
+    machine requests its permanent one.
 
-    :param first: the start of the intermediate CA's validity.
+    :param public: the invitation's public key.
+    :param signer: the public key of the intermediate CA that will sign the certificate.
+    :param first: the start of the certificate's validity, which is that of the intermediate CA.
     """
     identity = Identity(grid_id, Role.INVITED, key_id(public).hex())
     return holder_builder(identity, public, signer, first=first, last=last)

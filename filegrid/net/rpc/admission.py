@@ -18,7 +18,9 @@ _log = Logger()
 
 
 class Admission:
-    """The admission check of one listener."""
+    """The check that a listening port applies to each new connection: it rejects revoked
+    certificates, and peers for which too few file descriptors are left.
+    """
 
     def __init__(self, runtime: Runtime) -> None:
         self._runtime = runtime
@@ -43,10 +45,10 @@ class Admission:
 
 
 class AcceptedLink(Link):
-    """The server end of a link.
+    """The server end of an RPC connection.
 
-    A rejected peer receives the reason and a retry delay instead of HELLO. After a HELLO, it would
-    consider the connection successful and reconnect without backoff (R23).
+    A rejected peer receives the reason and a retry delay instead of the opening HELLO message.
+    After a HELLO, it would consider the connection successful and reconnect without backoff (R23).
 
     :ivar rejected: whether the peer was rejected. The admission check logs rejections.
     """

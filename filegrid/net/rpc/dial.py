@@ -1,4 +1,6 @@
-"""Create links: dial once, reconnect persistently, or pool data plane connections."""
+"""Create RPC connections (links): connect once, reconnect persistently, or pool the connections
+that carry chunk data.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +91,9 @@ def _refused(failure: Failure, link: AcceptedLink) -> None:
 
 
 def _watched(runtime: Runtime, link: AnyLink) -> AnyLink:
-    """Arrange for a link to close if its peer is revoked, and return the link."""
+    """Arrange for a connection to close if its peer's certificate is revoked, and return the
+    connection.
+    """
     runtime.revocations.watch(link)
     link.on_end = runtime.revocations.forget
     return link
@@ -285,7 +289,9 @@ class Diallers:
             await dialler.stop()
 
     def learn(self, addresses: Iterable[Address]) -> None:
-        """Start dialling any new addresses, in order, so that simulation is deterministic."""
+        """Start connecting to any head addresses that are not yet known. They are handled in the
+        given order, so that simulation is deterministic.
+        """
         for address in addresses:
             is_known = any(dialler.address == address for dialler in self._all)
             if not is_known and not self.stopped and self._make_space():
@@ -309,7 +315,9 @@ class Diallers:
         return gone is not None
 
     def order(self, key: Callable[[Dialler], bool]) -> None:
-        """Move the diallers for which `key` is true to the end, preserving the order otherwise."""
+        """Move the head connections for which `key` is true to the end of the iteration order,
+        preserving the order otherwise.
+        """
         self._all.sort(key=key)
 
 
@@ -330,7 +338,7 @@ class _LossReporter:
 
 
 class DataPool:
-    """A pool of data plane connections, each used by one transfer at a time."""
+    """A pool of connections to chunk servers, each used by one transfer at a time."""
 
     def __init__(
         self,
@@ -413,7 +421,9 @@ class DataPool:
     async def ask(
         self, address: Address, request: Message, answer: type[Answer], *, timeout_seconds: float
     ) -> Answer:
-        """Make one call without data frames on a pooled connection."""
+        """Send a request that transfers no bulk data to the chunk server at `address` on a pooled
+        connection, and return its response, of the type `answer`.
+        """
         link = await self.acquire(address)
         try:
             found = await link.call(request, answer, timeout_seconds=timeout_seconds)

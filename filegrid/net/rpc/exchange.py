@@ -32,7 +32,9 @@ REQUEST_FIELDS = {
 
 
 class Channel(Protocol):
-    """The part of a link that an outgoing call uses."""
+    """The interface that an outgoing RPC needs from its connection: sending data, waiting for
+    buffer space, and cancelling.
+    """
 
     clock: IReactorTime
     peer: Identity
@@ -66,7 +68,9 @@ class Sink(Protocol):
 
 
 class LinkProgress(NamedTuple):
-    """A link's progress counters, from the start of the connection."""
+    """The counts of bytes written, acknowledged and received, and of responses received, since a
+    connection opened. They distinguish a slow peer from a stalled one.
+    """
 
     written: int
     taken: int

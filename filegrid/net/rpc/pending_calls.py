@@ -70,13 +70,17 @@ class PendingCalls:
             exchange.finish(error)
 
     def _check_time(self, exchange: Exchange) -> float:
-        """Return when to check a call next. Progress is sampled shortly before the deadline."""
+        """Return when to check a call for a timeout next. The connection's byte counters are
+        sampled shortly before the deadline, to see at the deadline whether data is still moving.
+        """
         if self._way is None or exchange.way is not None:
             return exchange.deadline_at
         return exchange.deadline_at - min(MOVING_SECONDS, exchange.timeout_seconds / 2)
 
     def _watch(self, check_at: float) -> None:
-        """Set the one timer that all calls share. Most calls finish long before it fires."""
+        """Set the timeout timer that all calls on this connection share to fire at `check_at`. Most
+        calls finish long before it fires.
+        """
         self._timer_at = check_at
         left = max(0.0, check_at - self._clock.seconds())
         if self._timer is not None:

@@ -35,7 +35,8 @@ BORROW_SECONDS = 2.0
 
 
 class DescriptorLending:
-    """The real :class:`filegrid.runtime.Lending`, using SCM_RIGHTS. It listens from the first use.
+    """Passes open file descriptors to other processes on this machine with SCM_RIGHTS. It
+    implements :class:`filegrid.runtime.Lending`, and opens its Unix socket on first use.
 
     :param reactor: the Twisted reactor.
     """
@@ -47,7 +48,8 @@ class DescriptorLending:
         self._lent: dict[bytes, tuple[File, IDelayedCall]] = {}
 
     def lend(self, file: File) -> tuple[str, bytes]:
-        """Offer a file for collection, and return the socket name and the token.
+        """Offer an open file to another local process. Return the name of the Unix socket, and the
+        single-use token with which that process can collect the descriptor there.
 
         :raises Busy: if too many files are awaiting collection. The file is closed.
         """
@@ -65,7 +67,9 @@ class DescriptorLending:
         return self._name, token
 
     def take(self, token: bytes) -> File | None:
-        """Redeem a token, and return its file or None."""
+        """Return the open file that :meth:`lend` offered under a single-use token, or None if the
+        token is unknown, used or expired.
+        """
         found = self._lent.pop(token, None)
         if found is None:
             return None
@@ -102,7 +106,9 @@ class DescriptorLending:
 
 
 class _HandoverProtocol(Protocol):
-    """The server side of one connection that collects a file descriptor."""
+    """The server side of one Unix socket connection: it reads a single-use token and replies with
+    the file descriptor offered under it.
+    """
 
     def __init__(self, lending: DescriptorLending, timer: IDelayedCall) -> None:
         self._lending = lending

@@ -162,7 +162,9 @@ class Descriptor:
         return None
 
     def connectionLost(self, reason: Failure) -> None:
-        """Pass the loss on to Twisted's transport, which closes the socket."""
+        """Report the loss of the connection to Twisted's original transport, which closes the
+        socket.
+        """
         if not self._lost:
             self._detach()
             self._tcp.connectionLost(reason)
