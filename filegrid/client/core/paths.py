@@ -32,5 +32,7 @@ def normalize_path(path: AnyPath) -> str:
 
 
 def lookup_path(path: AnyPath) -> str:
-    """Return the canonical form of a path to look up, which may be longer than a new path."""
+    """Return the canonical form of a path to look up. The length limit is higher than for a path
+    that is being created.
+    """
     return join_path(split_path(path_text(path), MAX_FOUND_PATH_BYTES))

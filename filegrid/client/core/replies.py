@@ -49,7 +49,7 @@ class ReplyCollector(Generic[Key, Answer, Decided]):
         self.over.errback(failure)
 
     def give_up(self) -> None:
-        """Cancel the outstanding replies."""
+        """Stop waiting: cancel every request whose server has not replied yet."""
         self._stop_timer()
         left, self.left = self.left, {}
         for answer in left.values():

@@ -27,7 +27,7 @@ class RetryBudget:
         self._pause_seconds = MIN_PAUSE_SECONDS
 
     def extend(self, seconds: float) -> None:
-        """Extend the deadline by `seconds`."""
+        """Allow the operation `seconds` more for its retries before it times out."""
         self._deadline_at += seconds
 
     @property
@@ -46,7 +46,9 @@ class RetryBudget:
 
 
 def as_timeout(error: GridError) -> GridError:
-    """Return the error to raise when a budget expires: Unavailable becomes DeadlineExceeded."""
+    """Return the error to raise when the time for retries runs out: Unavailable becomes
+    DeadlineExceeded, and any other error is unchanged.
+    """
     if not isinstance(error, Unavailable) or isinstance(error, DeadlineExceeded):
         return error
     return DeadlineExceeded(error.what, error.subject, advice=error.advice)

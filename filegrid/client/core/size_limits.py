@@ -53,5 +53,7 @@ def is_inline(
 
 
 def is_batched(length: int, *, in_memory: bool) -> bool:
-    """Return whether to send a chunk in a batch rather than through a pipeline."""
+    """Return whether a chunk is small and in memory, so that it is sent to each server in a batch
+    with other chunks rather than forwarded from server to server.
+    """
     return in_memory and length <= MAX_BATCHED_CHUNK_BYTES

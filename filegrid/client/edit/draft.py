@@ -58,7 +58,9 @@ class Draft:
 
     @property
     def is_sequential(self) -> bool:
-        """Whether all writes extend the base without a gap, as in an append or a new file."""
+        """Whether the unpublished writes form one range that starts at the end of the published
+        data, as in an append or a new file.
+        """
         if len(self.written) > 1 or self.base_bytes not in (0, self._first_size):
             return False
         return [*self.written] == [(self.base_bytes, self.size)][: self.size > self.base_bytes]
@@ -77,8 +79,8 @@ class Draft:
         self.size = size
 
     def follow(self, size: int) -> None:
-        """Rebase the draft after finding that an earlier, unacknowledged publication of it
-        succeeded.
+        """Base these local edits on the version that an earlier attempt to commit them created.
+        That attempt succeeded, but its reply was lost.
 
         :param size: the length of the version that was published.
         """
@@ -104,7 +106,9 @@ class Draft:
         return b"".join(pieces)
 
     async def hold(self, start: int, end: int) -> None:
-        """Copy any missing parts of a range into the scratch file."""
+        """Make a byte range of the edited file available in the local scratch file, copying in any
+        parts that are missing.
+        """
         for at, until, is_held in [*self.held.split(start, end)]:
             while not is_held and at < until:
                 piece = await self.read(at, min(until - at, PIECE_BYTES))
@@ -112,14 +116,18 @@ class Draft:
                 at += len(piece)
 
     def drop_clean(self, start: int, end: int) -> None:
-        """Drop the unmodified parts of a range from the scratch file."""
+        """Free the local scratch space of the bytes in a range that are only copies of the
+        published version. Written bytes are kept.
+        """
         for at, until, is_written in [*self.written.split(start, end)]:
             if not is_written:
                 self.held.cut(at, until)
                 self.scratch.drop(at, until)
 
     def forget(self, start: int, end: int) -> None:
-        """Drop a range that has been uploaded from the scratch file."""
+        """Free the local scratch space of an uploaded byte range, and mark the range as unreadable
+        until the new version is published.
+        """
         self.gone.add(start, end)
         self.held.cut(start, end)
         self.scratch.drop(start, end)

@@ -162,7 +162,9 @@ class FileEditor:
             await self._publish()
 
     async def add_attributes(self, attributes: Attributes) -> bool:
-        """Add attributes to the next version; return False if there are no changes to publish."""
+        """Merge `attributes`, such as mode and times, into those that the pending edits will be
+        published with. If no edits are pending, do nothing and return False.
+        """
         async with self._lock:
             if not self.is_changed:
                 return False
@@ -197,20 +199,23 @@ class FileEditor:
     # Hooks for subclasses
 
     async def _read_version(self, content: Content, offset: int, length: int) -> Sequence[Bytes]:
-        """Read from a published version."""
+        """Read up to `length` bytes at `offset` from the version stored in the grid, without the
+        local edits.
+        """
         return await content.pieces(offset, length)
 
     def _release_version(self, content: Content) -> None:
-        """Called when the editor will no longer read this version."""
+        """Notify a subclass that the editor will no longer read the file version `content`."""
 
     def _on_published(self) -> None:
-        """Called when no change is left to publish."""
+        """Notify a subclass that the editor has no unpublished edits left."""
 
     def _on_version(self, stat: Stat, *, is_foreign: bool) -> None:
-        """Called after publishing, with the file's resulting version.
+        """Notify a subclass that the editor has switched to a newly published version of the file,
+        described by `stat`.
 
-        :param is_foreign: whether another client created that version first, and the editor adopted
-            it.
+        :param is_foreign: whether another client created the file first, and the editor switched to
+            that client's version.
         """
 
     # Internals, which require the lock
@@ -227,7 +232,9 @@ class FileEditor:
         return b"".join(await self._read_version(self._content, offset, length))
 
     async def _changeable(self, offset: int) -> Draft:
-        """Return a draft that can be changed from `offset` on, publishing first if necessary."""
+        """Return the draft (the local, unpublished edits), ready for a change at `offset`. If that
+        offset has already been uploaded, publish the pending edits first.
+        """
         if self.is_outdated:
             raise VersionConflict("another client has replaced or removed the file", self.path)
         if self._unconfirmed_id and self._draft is not None and self.is_sent:
@@ -237,7 +244,8 @@ class FileEditor:
         return self._draft or self._begin()
 
     async def _check_space(self, offset: int) -> None:
-        """Raise NoSpace if the zeros before `offset` would not fit.
+        """Raise NoSpace if the grid cannot hold the zeros that would fill a large gap between the
+        end of the file and `offset`.
 
         Zeros are stored like other data, so it is better to fail now than to fill the grid on
         close.
@@ -327,7 +335,9 @@ class FileEditor:
         self._on_version(content.stat, is_foreign=True)
 
     async def _resolve_unconfirmed(self, draft: Draft) -> None:
-        """Find out whether an unacknowledged publication was applied, and if so rebase on it."""
+        """Check whether an earlier attempt to publish the edits, whose reply was lost, succeeded.
+        If so, continue editing from the version that it created.
+        """
         found = await self._current_stat()
         unconfirmed_id, self._unconfirmed_id = self._unconfirmed_id, b""
         if found is None or found.content_id != unconfirmed_id:
@@ -381,7 +391,7 @@ class FileEditor:
             return None
 
     async def _drop(self) -> None:
-        """Discard the draft and abort its upload."""
+        """Discard the unpublished edits, and abort their upload if it has started."""
         draft, self._draft = self._draft, None
         publication, self._publication = self._publication, None
         if publication is not None:

@@ -30,8 +30,9 @@ cheaper, although the grid's default size is faster to read sequentially.
 class Publication:
     """The upload of one new version of an edited file.
 
-    :param content: the version that the draft is based on.
-    :param takes_parts: whether an append may add an extent to the last chunk.
+    :param content: the published version that the local edits are based on.
+    :param takes_parts: whether an append may store its data as an extent, a separately stored piece
+        of the last chunk.
     :param attributes: the attributes of the new version, which are read at publication.
     :ivar sent: the offset before which data has been sent and can no longer be changed.
     :ivar continues: whether the new version is an append to the previous one.
@@ -65,7 +66,9 @@ class Publication:
         return self._upload.content_id if self._upload else b""
 
     async def send_complete_chunks(self) -> None:
-        """Send the chunks that sequential writes have completed."""
+        """Upload the full chunks of a file that is being written sequentially, without waiting for
+        the file to be published.
+        """
         draft = self._draft
         if self._upload is None:
             session = await self._context.session.opened()
@@ -145,7 +148,9 @@ class Publication:
             yield self.sent, min(self._draft.size, self.sent + upload.next_bytes)
 
     def _released_ranges(self) -> list[tuple[int, int]]:
-        """Return the ranges whose local data the upload has released since the last call."""
+        """Return the byte ranges of the chunks whose upload has ended since the last call, so that
+        their local copies can be freed.
+        """
         over = [one for one in self._in_flight if one[0].is_over]
         self._in_flight = [one for one in self._in_flight if not one[0].is_over]
         return [(start, end) for _, start, end in over]

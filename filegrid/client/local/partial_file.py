@@ -26,28 +26,30 @@ _ZEROS = bytes(BLOCK_BYTES)
 
 
 def partial_name(name: str, token: str) -> str:
-    """Return the name of a part file for the destination `name`.
+    """Return the hidden temporary name under which the file `name` is downloaded.
 
-    :param token: eight hexadecimal digits.
+    :param token: eight hexadecimal digits that distinguish downloads to the same name.
     """
     stem = os.fsencode(name)[:MAX_NAME_BYTES].decode("utf-8", "ignore")
     return f".{stem}.filegrid-part-{token}"
 
 
 def is_partial(name: str) -> bool:
-    """Return whether `name` is that of a part file, which transfers skip."""
+    """Return whether `name` is that of a download's temporary file, which transfers skip."""
     return name.startswith(".") and _NAME.fullmatch(name) is not None
 
 
 def create_partial(path: Path, mode: int) -> int:
-    """Create and lock a part file, and return its descriptor."""
+    """Create and lock the temporary file of a download, and return its descriptor."""
     fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     _lock(fd)
     return fd
 
 
 def open_abandoned_partial(path: Path, access: int = os.O_RDWR) -> int | None:
-    """Open and lock an abandoned part file. Return None if it is missing or in use."""
+    """Open and lock the temporary file that an interrupted download left behind. Return None if it
+    is missing or in use.
+    """
     try:
         fd = os.open(path, access | os.O_CLOEXEC | os.O_NOFOLLOW)
     except OSError:
@@ -61,7 +63,9 @@ def open_abandoned_partial(path: Path, access: int = os.O_RDWR) -> int | None:
 
 
 def remove_abandoned_parts(path: Path) -> None:
-    """Remove the other abandoned part files that have the same destination as `path`."""
+    """Remove the temporary files of interrupted downloads to the same destination as the temporary
+    file `path`, which is kept.
+    """
     found = _NAME.fullmatch(path.name)
     assert found is not None
     for name in os.listdir(path.parent):  # noqa: PTH208 - there may be a million
@@ -71,7 +75,7 @@ def remove_abandoned_parts(path: Path) -> None:
 
 
 def remove_if_abandoned(path: Path) -> None:
-    """Remove a part file unless a download is writing to it."""
+    """Remove a download's temporary file, unless that download is still writing to it."""
     with suppress(OSError):
         if path.is_symlink():  # the temporary name of a link, which cannot be locked
             path.unlink()

@@ -57,14 +57,16 @@ class Payload(Protocol):
     def length(self) -> int: ...
 
     def read(self, offset: int, length: int) -> Bytes:
-        """Return exactly this range. The call may block."""
+        """Return exactly `length` bytes of the chunk's data at `offset`. The call may block."""
 
     def release(self) -> None:
         """Free the data once the chunk is stored or abandoned."""
 
 
 def hash_payload(payload: Payload) -> ChunkHasher:
-    """Hash a whole payload. The call blocks."""
+    """Feed all data of a chunk to be uploaded into a hasher, and return the hasher. The call
+    blocks.
+    """
     hasher = ChunkHasher()
     while hasher.length < payload.length:
         left = payload.length - hasher.length
@@ -73,7 +75,7 @@ def hash_payload(payload: Payload) -> ChunkHasher:
 
 
 class BytesPayload:
-    """A payload that is a slice of the caller's buffer."""
+    """The data of a chunk to be uploaded, as a slice of the caller's buffer."""
 
     in_memory = True
 
@@ -89,7 +91,7 @@ class BytesPayload:
 
 
 class FilePayload:
-    """A payload that is a range of a local file."""
+    """The data of a chunk to be uploaded, as a byte range of a local file."""
 
     in_memory = False
 
@@ -172,7 +174,8 @@ class Spool:
 
 
 class SpooledPayload:
-    """A payload that buffers streamed data until it is stored.
+    """The data of one chunk of a streamed upload, buffered in memory or a temporary file until the
+    chunk is stored.
 
     :ivar in_memory: true until the data spills to a file.
     """
@@ -200,7 +203,7 @@ class SpooledPayload:
         return self.in_memory
 
     def append(self, data: Bytes) -> None:
-        """Add data to the payload.
+        """Add `data` to the end of the buffered chunk.
 
         :raises Busy: if the limit on temporary file space would be exceeded.
         """

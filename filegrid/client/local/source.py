@@ -81,7 +81,9 @@ def open_source(path: Path, *, is_file: bool = False) -> LoadedFile | LocalSourc
 
 
 def read_groups(files: Sequence[T], size_of: Callable[[T], int]) -> Iterator[list[T]]:
-    """Split files into groups that one call to a worker thread reads."""
+    """Split files into groups, limited in count and total size, so that a worker thread can read
+    each group in one call.
+    """
     group: list[T] = []
     group_bytes = 0
     for file in files:
@@ -198,7 +200,8 @@ class LocalSource:
         return data
 
     def check_whole(self) -> bool:
-        """Return whether the file has grown, in which case earlier bytes may also have changed.
+        """Check that the local file has not changed since it was opened, other than by growing.
+        Return whether it has grown, in which case earlier bytes may also have changed.
 
         :raises SourceChanged: if the file was replaced or otherwise changed.
         """
@@ -207,7 +210,9 @@ class LocalSource:
         return self.has_grown_since_open()
 
     def digest(self, start: int, length: int) -> Digest:
-        """Return the chunk digest of this range."""
+        """Hash `length` bytes of the local file at `start`, and return the digest that they would
+        have as a chunk.
+        """
         hasher = ChunkHasher()
         for offset in range(start, start + length, STREAM_BYTES):
             hasher.update(self.read(offset, min(STREAM_BYTES, start + length - offset)))

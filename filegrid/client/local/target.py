@@ -51,7 +51,9 @@ DEFAULT_OPTIONS = TargetOptions()
 
 @dataclass(frozen=True, slots=True)
 class SmallFile:
-    """A small file to write. The other fields are the arguments of :func:`open_target`."""
+    """A small downloaded file to write to the local disk: its data, and the arguments for
+    :func:`open_target`.
+    """
 
     path: Path
     data: Bytes
@@ -77,7 +79,9 @@ def write_small(files: Sequence[SmallFile]) -> list[bool | GridError]:
 
 
 def _begin_small(file: SmallFile) -> LocalTarget | GridError | Literal[False]:
-    """Write a small file's data to its part file. Return False for a device or pipe."""
+    """Write a small downloaded file under its temporary name, and return the open file or the
+    error. Return False if the destination is a device or pipe.
+    """
     try:
         target = LocalTarget(
             file.path, overwrite=file.overwrite, token=file.token, options=file.options
@@ -206,12 +210,14 @@ class LocalTarget:
         return create_partial(self._temporary, mode)
 
     def remove_abandoned(self) -> None:
-        """Remove the part files that killed downloads to the same path left behind."""
+        """Remove the temporary files that killed downloads to the same path left behind."""
         with suppress(OSError):  # a folder can be writable without being readable
             remove_abandoned_parts(self._temporary)
 
     def digest(self, start: int, length: int) -> Digest:
-        """Return the chunk digest of a range of the data written so far."""
+        """Hash a byte range of the partly downloaded file, and return the digest that it would have
+        as a chunk.
+        """
         hasher = ChunkHasher()
         with local_errors(self.path):
             for at in range(start, start + length, STREAM_BYTES):
@@ -222,7 +228,9 @@ class LocalTarget:
         return hasher.digest()
 
     def write(self, pieces: Sequence[Bytes], offset: int) -> None:
-        """Write at `offset`. Do nothing after :meth:`discard`, which cancellation may cause."""
+        """Write `pieces` to the temporary file at `offset`. Do nothing if the file has been
+        discarded, as happens when the download is cancelled.
+        """
         with self._lock, local_errors(self.path):
             if self._fd < 0:
                 return
@@ -266,9 +274,9 @@ class LocalTarget:
             self._fd = -1
 
     def discard(self, *, keeps: bool = False) -> None:
-        """Close and remove the part file, unless it has been published.
+        """Close and remove the download's temporary file, unless it already has its final name.
 
-        :param keeps: keep a part file from which another download can resume.
+        :param keeps: leave the file on disk if a later download can resume from it.
         """
         with self._lock:
             if self._fd >= 0:
@@ -292,7 +300,9 @@ class LocalTarget:
             self._temporary.unlink()
 
     def _refuse(self, mode: int) -> None:
-        """Raise an error if the existing entry, which has this mode, must not be replaced."""
+        """Raise an error if the download must not replace the existing destination, whose `st_mode`
+        is `mode`.
+        """
         if stat.S_ISDIR(mode):
             raise IsAFolder("the local path is a folder", str(self.path))
         if not stat.S_ISREG(mode) and not self._options.is_exact:

@@ -15,11 +15,13 @@ _USABLE = {wire.REPLICA_STATE_GOOD: 0, wire.REPLICA_STATE_SUSPECT: 1}
 
 
 class ChunkReader:
-    """A reader of verified bytes. If a replica fails, the next one continues at the same offset.
+    """A reader of a byte range of one chunk, which verifies the data against its digests. If a
+    replica fails, the next one continues at the same offset.
 
     :param path: the file's path, for error messages.
     :param index: the chunk's index in the file.
-    :param part: the id of the extent to read, if the chunk consists of extents.
+    :param part: the id of the extent to read, if appends have left the chunk in extents (separately
+        stored pieces).
     """
 
     def __init__(
@@ -82,9 +84,10 @@ class ChunkReader:
             self._source.drop()
 
     def _renew_ticket(self, refusal: TicketRefused) -> None:
-        """Arrange for an expired ticket to be replaced.
+        """Handle a chunk server's refusal of the ticket (the leader's short-lived authorization to
+        read), so that the next attempt fetches a new one.
 
-        :raises TicketRefused: if the replacements were refused too.
+        :raises TicketRefused: if the new tickets were refused too.
         """
         self._refusals += 1
         if self._refusals >= MAX_TICKETS:
@@ -107,7 +110,9 @@ class ChunkReader:
         return await self._manifest.part(self._index, self._part)
 
     def _hedge_source(self, late: set[str]) -> ReplicaSource | None:
-        """Return a source for a hedged read, on a healthy server that is not in `late`, or None."""
+        """Return a second replica to race against a slow read, on a healthy server that is not in
+        `late`. Return None if there is none.
+        """
         avoided = self._avoided() | late
         for replica in self._usable():
             if replica.state == wire.REPLICA_STATE_GOOD and replica.server not in avoided:

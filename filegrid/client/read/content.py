@@ -22,10 +22,11 @@ class Content:
     It remains the same version even if the path is replaced or removed (R19).
 
     :ivar stat: the :class:`Stat` of the version.
-    :ivar given: the file's verified inline data, if it came with the lookup. Otherwise None, and a
-        read fetches the data or raises the error.
-    :ivar takes_parts: whether the head allows an append to add an extent to the last chunk.
-    :param first_page: the first page of the manifest, if it is already known.
+    :ivar given: the verified content of a small file, if the head sent it with the lookup.
+        Otherwise None, and a read fetches the data or raises the error.
+    :ivar takes_parts: whether the head allows an append to store its data as an extent, a
+        separately stored piece of the last chunk.
+    :param first_page: the first page of the manifest (the list of chunks), if it is already known.
     """
 
     def __init__(
@@ -39,7 +40,9 @@ class Content:
 
     @cached_property
     def manifest(self) -> Manifest:
-        """The file's manifest, created lazily because inline files rarely need it."""
+        """The list of the file's chunks and their locations. It is created lazily, because small
+        files whose data came with the lookup rarely need it.
+        """
         return Manifest(self._context.session, self.stat, self._first_page, takes_data=True)
 
     @property
@@ -133,7 +136,9 @@ async def look_up(context: ClientContext, path: str) -> Stat:
 
 
 def _inline_content(stat: Stat, page: wire.ManifestPage | None) -> bytes | None:
-    """Return the file's content if the page has all of it inline and its digest matches."""
+    """Return a small file's content if the head included all of it in the manifest `page` and it
+    matches the file's digest; otherwise return None.
+    """
     chunks = page.chunks if page is not None else ()
     data = chunks[0].data if chunks else b""
     if len(data) != stat.size:

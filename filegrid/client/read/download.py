@@ -52,10 +52,10 @@ async def to_path(
 ) -> None:
     """Download `content` to the local file `path`, which appears atomically.
 
-    An exact copy of a file with several chunks resumes after an interruption.
+    With `is_exact`, an interrupted download of a file with several chunks is resumed.
 
     :param overwrite: whether an existing file may be replaced.
-    :param moved: called with each further number of bytes written.
+    :param moved: a progress callback, called with the number of bytes just written.
     :param is_exact: whether to reproduce the mode and time, and replace a link or device at `path`.
     :param kept: called with the number of bytes reused from an interrupted download.
     :raises GridError: if the download fails. An existing file is left unchanged.
@@ -92,7 +92,9 @@ async def to_path(
 async def open_for(
     runtime: Runtime, path: Path, *, overwrite: bool, options: TargetOptions = DEFAULT_OPTIONS
 ) -> LocalTarget | BinaryIO:
-    """Run :func:`open_target` in a thread, and clean up its result if the caller is cancelled."""
+    """Open a download's local destination in a worker thread. If the caller is cancelled, close it
+    and remove its temporary file.
+    """
     token = new_token(runtime)
     opening = runtime.threads.run(
         lambda: open_target(path, overwrite=overwrite, token=token, options=options)

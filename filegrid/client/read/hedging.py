@@ -68,7 +68,9 @@ S = TypeVar("S", bound=BlockSource)
 
 
 class Hedges:
-    """A client's hedging budget, and the late requests that are still outstanding."""
+    """A client's state for hedged reads, which repeat a slow read on a second replica: the rate
+    limit on them, and the slow requests that are still outstanding.
+    """
 
     def __init__(self, clock: IReactorTime, latencies: Latencies) -> None:
         self._clock = clock
@@ -78,7 +80,9 @@ class Hedges:
         self._tasks = Tasks("waiting for a late replica")
 
     def late_servers(self) -> set[str]:
-        """Return the servers that were late and have not replied yet."""
+        """Return the chunk servers that still owe a reply to a read that another replica answered
+        first.
+        """
         return {server for server, count in self._outstanding.items() if count}
 
     async def next(
@@ -145,7 +149,7 @@ class Hedges:
             race.timer = self._clock.callLater(min(seconds, retry_budget.left_seconds), check)
 
     async def close(self) -> None:
-        """Stop waiting for late replicas."""
+        """Cancel the slow reads that are still outstanding after another replica answered first."""
         await self._tasks.stop()
 
     async def _wait_for(self, source: BlockSource, answer: Deferred[_Blocks]) -> None:

@@ -25,7 +25,9 @@ MAX_PAGES = 8
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LocatedChunk:
-    """A chunk or extent, with its replicas as the leader knows them."""
+    """A chunk, or an extent (a separately stored piece of a chunk), with its replica locations as
+    the leader knows them.
+    """
 
     chunk: Chunk
     """The chunk's length and digest. Its id is empty unless the layout is STORED."""
@@ -49,7 +51,9 @@ class LocatedChunk:
 
     @property
     def stored(self) -> Sequence[LocatedChunk]:
-        """The stored chunks that hold this chunk's bytes, in order."""
+        """The objects on chunk servers that hold this chunk's bytes, in order: the chunk itself,
+        its separately stored pieces (extents), or none if the head sent the data.
+        """
         match self.layout:
             case ChunkLayout.STORED:
                 return (self,)
@@ -59,13 +63,17 @@ class LocatedChunk:
                 return ()
 
     def ranges(self) -> Iterator[tuple[LocatedChunk, int]]:
-        """Return each extent with the offset in this chunk up to which it is valid."""
+        """Return each extent (separately stored piece) of this chunk, paired with the offset in the
+        chunk at which its valid data ends.
+        """
         ends = extent_ends([part.start for part in self.parts], self.chunk.length)
         return zip(self.parts, ends, strict=True)
 
 
 class ExtentsMerged(Exception):
-    """An extent is no longer part of its chunk, so the chunk must be looked up again."""
+    """The extent (separately stored piece of a chunk) that was being read is no longer listed, as
+    after a merge, so the chunk must be looked up again.
+    """
 
 
 class Manifest:
@@ -122,7 +130,8 @@ class Manifest:
         )
 
     async def part(self, index: int, chunk_id: ChunkId) -> LocatedChunk:
-        """Return an extent of chunk `index`.
+        """Return the extent (separately stored piece) of chunk `index` that has the id `chunk_id`,
+        with its replicas.
 
         :raises ExtentsMerged: if the chunk no longer has this extent.
         """
@@ -132,7 +141,9 @@ class Manifest:
         raise ExtentsMerged
 
     def forget(self, index: int) -> None:
-        """Drop a chunk's cached page, so that its locations are fetched again."""
+        """Drop the cached manifest page that lists chunk `index`, so that its replica locations are
+        fetched from the leader again.
+        """
         self._pages.pop(index // PAGE_CHUNKS)
 
     def renew(self, placed: LocatedChunk) -> None:
@@ -152,7 +163,9 @@ class Manifest:
             yield await self.placed(index)
 
     async def all_stored(self) -> AsyncIterator[LocatedChunk]:
-        """Yield the chunks and extents that are stored on chunk servers, in order."""
+        """Yield, in file order, each chunk or separately stored piece of a chunk (extent) that is
+        on chunk servers. Inline data is skipped.
+        """
         async for placed in self.all_placed():
             for one in placed.stored:
                 yield one
@@ -199,14 +212,18 @@ class Manifest:
         return page
 
     def _lengths(self, first: int) -> list[int]:
-        """Return the expected chunk lengths of the page that starts at index `first`."""
+        """Return the chunk lengths that the file's size implies for the manifest page that starts
+        at chunk `first`.
+        """
         chunk_bytes, size = self._stat.chunk_bytes, self._stat.size
         end = min(first + PAGE_CHUNKS, self._stat.chunk_count)
         return [min(chunk_bytes, size - index * chunk_bytes) for index in range(first, end)]
 
 
 def _layout_of(entry: wire.PlacedChunk) -> ChunkLayout:
-    """Decode the layout of a manifest entry."""
+    """Return how a manifest entry's chunk is held: as data inside the entry, as several separately
+    stored pieces (extents), or as one stored chunk.
+    """
     if entry.data:
         return ChunkLayout.INLINE
     return ChunkLayout.EXTENTS if entry.parts else ChunkLayout.STORED
@@ -230,7 +247,9 @@ def _placed(
 
 
 def _is_consistent(entry: wire.PlacedChunk) -> bool:
-    """Return whether an entry is consistent; extents must be block-aligned and leave no gap."""
+    """Return whether a manifest entry describes all of its chunk: by inline data of the right
+    length, by a chunk id, or by block-aligned pieces (extents) that leave no gap.
+    """
     layout = _layout_of(entry)
     if layout is ChunkLayout.INLINE:
         return len(entry.data) == entry.chunk.length

@@ -56,7 +56,9 @@ class ReplicaRead:
         self._sink: _BlockSink | None = None
 
     async def _open(self) -> _BlockSink:
-        """Send the read request."""
+        """Send the read request to the replica's chunk server, and return the buffer that receives
+        the data.
+        """
         link = self._link = await self._context.pool.acquire(self._address)
         assert link.transport is not None
         digest_bytes = 0 if self._verifier else blocks_in(self.chunk.length) * DIGEST_BYTES
@@ -109,7 +111,9 @@ class ReplicaRead:
         self._release_if_done()
 
     def _failed(self, _: object) -> None:
-        """Drop the connection if the reader has finished; otherwise the sink reports the error."""
+        """Handle a failed read request: close the connection if all data has already been consumed.
+        Otherwise the reader gets the error from the receive buffer.
+        """
         if self._offset == self._end:
             self._drop()
 
@@ -187,7 +191,11 @@ class _BlockSink:
         return bytes(self._digests)
 
     async def take(self, left_bytes: int) -> list[memoryview]:
-        """Return whole blocks: a full batch, the remainder, or those that preceded a failure."""
+        """Wait for received data, and remove and return it in whole checksum blocks.
+
+        The wait ends once `BATCH_BYTES` or all `left_bytes` of the range have arrived. If the
+        transfer fails, the blocks that arrived before are returned first.
+        """
         wanted = min(BATCH_BYTES, left_bytes)
         while self._waiting_bytes < wanted:
             if self._error is not None and self._waiting_bytes >= BLOCK_BYTES:

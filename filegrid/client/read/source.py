@@ -1,4 +1,6 @@
-"""Read from one replica by the cheapest method: batch, short circuit or stream."""
+"""Read from one replica by the cheapest method: batched with other small reads, directly from a
+chunk file on this machine, or streamed.
+"""
 
 from __future__ import annotations
 
@@ -59,7 +61,9 @@ class ReplicaSource:
 
     @property
     def moved_bytes(self) -> int:
-        """A progress counter. While it grows, the link is slow but the server has not stalled."""
+        """A byte count that shows progress: the bytes received for this read or, if it is batched,
+        for all batched reads from its server. While it grows, the server has not stalled.
+        """
         return self._read.moved_bytes if isinstance(self._read, SmallRead) else self.received_bytes
 
     async def next(self) -> list[memoryview]:

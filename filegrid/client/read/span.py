@@ -1,4 +1,6 @@
-"""Read a range of one chunk of a file, whether it is stored, inline or made of extents."""
+"""Read a range of one chunk of a file, whether the chunk is stored whole, stored in several pieces
+(extents), or sent inline by the head.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +11,8 @@ from filegrid.model import ChunkLayout
 
 
 class SpanReader:
-    """A reader of verified bytes that uses one :class:`ChunkReader` for each stored chunk.
+    """A reader of a byte range within one chunk of a file. It returns inline data directly, and
+    reads each stored piece of the chunk with a :class:`ChunkReader`.
 
     :param path: the file's path, for error messages.
     :param index: the chunk's index in the file.

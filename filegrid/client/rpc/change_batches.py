@@ -77,8 +77,8 @@ class ChangeBatcher:
         self._tasks = Tasks("sending changes")
 
     def call(self, link: Link, packed: Packed, timeout_seconds: float) -> Deferred[Message]:
-        """Send a change together with the others of this reactor iteration, and return its
-        reply.
+        """Send a metadata change in one batch with the others queued in this event loop iteration,
+        and return its reply.
         """
         change = _Change(packed, timeout_seconds)
         self._of(link).add(change)
@@ -146,7 +146,9 @@ async def _send(link: Link, acting_for: str, changes: Sequence[_Change]) -> None
 
 
 def _serialize_batch(changes: Sequence[Packed]) -> SerializedRequest:
-    """Serialize a ChangeMany directly, so that inline data is copied only once."""
+    """Build a ChangeMany request (a batch of changes) from already serialized changes, so that file
+    data inside them is copied only once.
+    """
     pieces: list[bytes] = []
     for (kind, data), once in changes:
         number = once.SerializeToString()

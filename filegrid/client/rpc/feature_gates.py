@@ -9,7 +9,8 @@ from filegrid.protocol.wire.head_pb2 import GetStatus, Status
 
 
 async def version_condition(session: Session, version: int | None, path: str) -> int:
-    """Return the wire value of an `if_version` condition, which is 0 for no condition.
+    """Return the request field that makes a change conditional on the file's version, or 0 for an
+    unconditional change.
 
     :param version: the required :attr:`filegrid.client.stat.Stat.version`, or None.
     :raises UnsupportedVersion: if a head would ignore the condition; the error names that head.
@@ -42,7 +43,8 @@ async def heads_support(session: Session, level: Level) -> bool:
 
 
 async def wait_for_level(session: Session, level: Level) -> None:
-    """Wait until the heads have agreed that all of them support a feature level.
+    """Wait until the heads have agreed that all of them run a release that supports the protocol
+    feature level `level`.
 
     :raises UnsupportedVersion: if a head does not support it; the error names that head.
     """

@@ -132,7 +132,9 @@ class Session:
         return Unavailable(f"no head can be reached ({errors})")
 
     def head_supports(self, level: int) -> bool:
-        """Return whether the head that will be called next supports a feature level."""
+        """Return whether the head that will be called next runs a release that supports the
+        protocol feature level `level`.
+        """
         best = self._heads.best()
         return best is not None and supported_level(best[1].peer_hello) >= level
 
@@ -232,7 +234,9 @@ class Session:
         return self._current
 
     async def renewed_level(self) -> int:
-        """Renew the session and return the feature level that all heads now support."""
+        """Renew the session's lease, and return the protocol feature level that all heads now
+        support.
+        """
         session = await self.opened()
         await self._renew(session)
         return session.log_level
@@ -243,7 +247,9 @@ class Session:
             self._current = None
 
     def give_up(self, session: OpenedSession, content_id: bytes) -> None:
-        """Mark an upload as aborted, and schedule a report to the heads."""
+        """Mark an upload as aborted, and schedule a report to the heads so that its chunks can be
+        garbage collected.
+        """
         session.end_upload(content_id)
         if not len(self._abort_reports):
             self._abort_reports.begin(self._report_aborts(session))
@@ -344,7 +350,9 @@ class Session:
         numbers: Sequence[wire.Once],
         retry_budget: RetryBudget,
     ) -> list[Answer | GridError]:
-        """Send a batch to one head, once. If the call fails, each change gets that error."""
+        """Send a batch of metadata changes to one head without retrying, and return the result or
+        error of each. If the call fails, each change gets that error.
+        """
         address, link = self._heads.best() or await self._heads.link(retry_budget)
         timeout_seconds = min(
             ATTEMPT_SECONDS, retry_budget.left_seconds / 2

@@ -1,4 +1,6 @@
-"""The state of one session: the settings received from the heads, and the ids issued."""
+"""The client's state for one session with the heads: the settings received from them, and the ids
+that it has issued to chunks, uploads and changes.
+"""
 
 from __future__ import annotations
 
@@ -54,7 +56,9 @@ class OpenedSession:
         self._unanswered: dict[int, None] = {}  # in order
 
     def unique_id(self) -> bytes:
-        """Return a new chunk or content id. Ids are never reused (R15)."""
+        """Return a new id for a chunk or a file version, made from the session id and a counter so
+        that it is never reused (R15).
+        """
         self._numbers += 1
         return unique_id(self.id, self._numbers)
 
@@ -78,14 +82,18 @@ class OpenedSession:
 
     @property
     def ended_below(self) -> int:
-        """The id number below which all uploads have ended.
+        """A low-water mark for garbage collection: every upload whose id has a lower counter value
+        in this session has been published or aborted.
 
-        This covers their chunks too, because an upload allocates its content id first.
+        This covers their chunks too, because an upload allocates its own id before those of its
+        chunks.
         """
         return next(iter(self._uploads), self._numbers + 1)
 
     def accepts_inline(self, length: int, now: float, path: str, replication: int | None) -> bool:
-        """Return whether the heads are expected to accept this file as inline data."""
+        """Return whether the heads are expected to accept this file's data inline, in the request
+        that publishes it: the file is small enough, and no recent refusal applies.
+        """
         if length > self.inline_bytes or now < self.inline_again_at:
             return False
         refused = self._not_inline
@@ -109,7 +117,9 @@ class OpenedSession:
         self._not_inline[place] = now + REFUSED_SECONDS
 
     def pause_inline(self, now: float) -> None:
-        """Pause inline writes after the heads reported Busy."""
+        """Send the data of small files to chunk servers for a while, instead of inline to the
+        heads, which have reported Busy.
+        """
         self.inline_again_at = now + INLINE_BACKOFF_SECONDS
 
     def once(self) -> wire.Once:
@@ -123,12 +133,16 @@ class OpenedSession:
         )
 
     def answered(self, once: wire.Once) -> None:
-        """Release the idempotency key of a change that was answered or abandoned."""
+        """Mark a change as answered or abandoned, so that later requests let the heads drop the
+        result that they keep for retries of it.
+        """
         self._unanswered.pop(once.sequence, None)
 
 
 def _replication_sources(path: str, replication: int | None) -> Iterator[str]:
-    """Yield what may determine a file's replication: the explicit value, or else its folders."""
+    """Yield the keys under which a refusal of this file as inline data may be cached: its explicit
+    replica count, or else each ancestor folder, whose policy may set that count.
+    """
     if replication:
         yield str(replication)
         return

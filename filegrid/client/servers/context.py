@@ -121,9 +121,11 @@ class ClientContext:
         )
 
     def report(self, server: str, error: GridError, *, via: str = "") -> None:
-        """Report a failed server to the leader, unless it was only busy, full or refused a ticket.
+        """Report a chunk server's failure to the leader, unless the server was only busy or full,
+        or rejected the request's authorization ticket.
 
-        :param via: the server that could not reach it, if this client did not try itself.
+        :param via: the other chunk server that could not reach it, if this client did not try
+            itself.
         """
         if not isinstance(error, (Busy, Cancelled, NoSpace, TicketRefused)):
             self._report(server, error.what, head_pb2.Complain.KIND_FAILED, via)

@@ -11,7 +11,9 @@ MAX_CHUNKS = 64
 
 
 class DigestCache(LruCache[ChunkId, BlockVerifier]):
-    """A cache of chunk verifiers, so that random reads need not fetch the digests again."""
+    """An LRU cache of each chunk's block digests, so that random reads can verify data without
+    fetching the digests again.
+    """
 
     def __init__(self) -> None:
         super().__init__(MAX_CHUNKS)

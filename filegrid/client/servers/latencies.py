@@ -28,7 +28,9 @@ class Latencies:
         self._means: dict[str, float] = {}
 
     def note(self, server: str, seconds: float) -> str:
-        """Record a sample. Return a description if the server is slow, or else an empty string."""
+        """Add a read's time to first byte to the server's moving average. Return a description if
+        the server is much slower than the others, or else an empty string.
+        """
         before = self._means.get(server)
         mean = seconds if before is None else before + WEIGHT * (seconds - before)
         self._means[server] = mean
@@ -40,6 +42,8 @@ class Latencies:
         return f"reads take {mean:.1f} s to start, compared with {usual:.2f} s on other servers"
 
     def median_of_others(self, server: str) -> float | None:
-        """Return the median latency of the other servers, or None if too few are known."""
+        """Return the median time to first byte of the chunk servers other than `server`, or None if
+        too few have been measured.
+        """
         others = [one for name, one in self._means.items() if name != server]
         return median(others) if len(others) >= MIN_OTHERS else None

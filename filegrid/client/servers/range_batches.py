@@ -114,7 +114,9 @@ class _RangeRequest(PendingRequest[memoryview]):
 
 
 def _count(waiting: Sequence[_RangeRequest]) -> int:
-    """Return how many reads from the front of the queue fit in a batch and share a ticket."""
+    """Return how many reads from the front of the queue form the next batch. They must fit its size
+    limit and carry the same authorization ticket.
+    """
     size = 0
     for count, one in enumerate(waiting):
         size += one.length

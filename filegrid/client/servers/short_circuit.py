@@ -102,7 +102,9 @@ class LocalChunk:
 
 
 class ShortCircuit:
-    """A cache of open chunk files, and of the servers that do not pass descriptors."""
+    """The state for reading chunk files on this machine directly: a cache of the file descriptors
+    that local chunk servers have passed, and the servers that pass none.
+    """
 
     def __init__(self, runtime: Runtime, pool: DataPool, digests: DigestCache) -> None:
         self._runtime = runtime
@@ -115,13 +117,16 @@ class ShortCircuit:
         )
 
     def distant(self) -> set[str]:
-        """Return the servers that are known to be remote."""
+        """Return the chunk servers that recently passed no file descriptor, usually because they
+        are on another machine.
+        """
         return self._distant.servers()
 
     async def borrow(
         self, replica: Replica, chunk: Chunk, ticket: bytes = b""
     ) -> LocalChunk | None:
-        """Return a replica's open file, or None if it must be read over the network.
+        """Return a replica's chunk file, opened through a descriptor from a chunk server on this
+        machine, or None if it must be read over the network.
 
         :param ticket: authorizes the read, if the grid requires tickets.
         :raises TicketRefused: if the ticket is refused, as it would be over the network too.
@@ -152,7 +157,9 @@ class ShortCircuit:
         return local_chunk
 
     def forget(self, chunk_id: ChunkId) -> None:
-        """Drop a chunk's file from the cache."""
+        """Remove a chunk's file from the cache of open descriptors, and close it once no read uses
+        it.
+        """
         if entry := self._short_circuit.pop(chunk_id):
             _release(*entry)
 

@@ -80,7 +80,8 @@ class LocalBackups:
             sync_folder(backup.parent)
 
     def _make_parents(self, folder: Path) -> Path:
-        """Return the backup of a folder of the target, creating it if necessary.
+        """Return the folder under the backup folder that mirrors `folder` of the sync target,
+        creating it if necessary.
 
         Each level gets the permissions of its original, so private files stay private. Links are
         not followed: an earlier backup may be a link that leads anywhere.

@@ -29,7 +29,9 @@ class Entry(Protocol):
 
     @property
     def location(self) -> str:
-        """The entry's path, in the notation of its tree."""
+        """The entry's full path: a local path or a grid path, depending on its side of the
+        transfer.
+        """
 
     @property
     def entry_info(self) -> EntryInfo: ...
@@ -72,7 +74,7 @@ class Pair(Generic[S, T]):
 
     @property
     def inner(self) -> str:
-        """The path below the root."""
+        """The entry's path relative to the folder that is being transferred."""
         return self.folder.inner + self.name
 
     @property
@@ -100,7 +102,9 @@ class ListingPage(Generic[T]):
 
 
 class LinkOutcome(Enum):
-    """The outcome of :meth:`FileTree.link`."""
+    """The outcome of making a hard link in the target: it already existed, was just created, or is
+    impossible.
+    """
 
     ALREADY = auto()
     NOW = auto()
@@ -115,7 +119,9 @@ class Backups(Protocol[T_contra]):
     """The backup folder's path below the target's root; empty if it is outside the target."""
 
     async def save(self, entry: T_contra, inner: str) -> None:
-        """Copy a file or link to `inner` in this folder, replacing an earlier backup."""
+        """Copy a file or link to the relative path `inner` in the backup folder, replacing an
+        earlier backup.
+        """
 
 
 class FileTree(ABC, Generic[T, S]):
@@ -145,7 +151,9 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     def list_source(self, folder: FolderPair) -> AsyncIterator[ListingPage[T]]:
-        """List `folder.source`, in one page or more."""
+        """Yield the entries of a folder on the source side of the transfer, in one or more
+        pages.
+        """
 
     async def prefetch(self, folder: FolderPair, entries: Sequence[T]) -> Sequence[T]:
         """Return the same entries with data preloaded, such as manifests, that is cheaper to fetch
@@ -159,7 +167,7 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     async def usage(self) -> Usage:
-        """Count the files and bytes that would be listed."""
+        """Count the files and bytes in the source tree that the transfer would list."""
 
     # As the target
 
@@ -174,14 +182,16 @@ class FileTree(ABC, Generic[T, S]):
     def list_target(
         self, folder: FolderPair, only: Sequence[S] | None
     ) -> AsyncIterator[ListingPage[T]]:
-        """List `folder.target`, in one page or more.
+        """Yield the entries of a folder on the target side of the transfer, in one or more pages.
 
         :param only: if given, entries with other names may be omitted.
         """
 
     @abstractmethod
     def location_of(self, pair: Pair[S, T]) -> str:
-        """Return the location that the pair has, or will have, in this tree."""
+        """Return the path that the entry `pair` has, or will have, on the target side of the
+        transfer.
+        """
 
     @abstractmethod
     async def make_folder(self, pair: Pair[S, T]) -> bool:
@@ -203,7 +213,9 @@ class FileTree(ABC, Generic[T, S]):
         """
 
     def has_extra_attributes(self, pair: Pair[S, T]) -> bool:
-        """Return whether the attributes that :class:`EntryInfo` does not cover are up to date."""
+        """Return whether the target's attributes other than those in :class:`EntryInfo` already
+        match the source's.
+        """
         return True
 
     @abstractmethod
@@ -231,7 +243,9 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     def note_unchanged(self, pair: Pair[S, T]) -> None:
-        """Record that a file is up to date, so that :meth:`link` can link to it."""
+        """Record that a target file already matches its source, so that its other names can be
+        hard-linked to it.
+        """
 
     @abstractmethod
     async def link(self, pair: Pair[S, T], first: Pair[S, T]) -> LinkOutcome:
@@ -239,4 +253,4 @@ class FileTree(ABC, Generic[T, S]):
 
     @abstractmethod
     async def finish(self, *, has_failures: bool) -> None:
-        """Clean up after the last entry."""
+        """Clean up the target side after the transfer has processed its last entry."""
