@@ -74,9 +74,11 @@ async def move_all(client: GridClient, pairs: Pairs, **options: Any) -> None:
 
 
 def chains(moves: Pairs, token: str) -> list[Pairs]:
-    """Split moves into independent chains, in which each path is vacated before it is reused.
+    """Split (source, target) renames into independent sequences, each ordered so that a path is
+    vacated before another file moves to it.
 
-    A cycle, such as a swap, parks one file under a name that ends with `token`.
+    A cycle, such as a swap, is broken by moving one file to a temporary name that contains the
+    random string `token`.
     """
     source_of = {target: source for source, target in moves if source != target}
     sources = set(source_of.values())

@@ -49,8 +49,8 @@ class Callers:
     async def signing_key(
         self, access_key: str, date: str, region: str, service: str = "s3"
     ) -> bytes:
-        """Return the signing key for a date, region and service. See
-        :func:`filegrid.auth.access_keys.signing_key`.
+        """Return the AWS Signature Version 4 signing key that the heads derive from an access key's
+        secret for a date, region and service. See :func:`filegrid.auth.access_keys.signing_key`.
 
         :raises NoSuchPath: if the access key does not exist.
         """

@@ -94,7 +94,8 @@ def reject_conditions(headers: Headers, *names: str, reason: str) -> None:
 
 
 def verified_body(request: Request) -> Body:
-    """Return the body of a request, which fails at its end if it does not match a digest header.
+    """Return the request body, wrapped so that reading it to the end raises an error if it does not
+    match a digest header such as Content-MD5.
 
     :raises HttpError: 400 if such a header is malformed or names an unknown algorithm.
     """

@@ -57,8 +57,8 @@ class FileStream:
         self._begun_at = -math.inf
 
     async def begin(self) -> None:
-        """Read the next batch, which is empty at the end, and adapt the read-ahead to the client's
-        speed.
+        """Buffer the next batch of file data, which is empty at the end of the range, and adapt the
+        read-ahead to how fast the HTTP client consumed the previous batch.
         """
         began_at, self._begun_at = self._begun_at, self._clock.seconds()
         is_quick = self._begun_at - began_at < QUICK_SECONDS

@@ -39,8 +39,8 @@ async def begin_upload(
     """Create the folder for the parts of a multipart upload, and return its path.
 
     The folder is placed in the ancestor of `path` that is closest to the root and that the caller
-    may write to. More callers scan such a folder, so an abandoned upload is more likely to be
-    expired.
+    may write to. Abandoned uploads are only cleaned up during users' requests, and more users'
+    requests reach a folder near the root.
 
     :param path: the path of the uploaded file.
     :param tag: 16 hexadecimal digits that identify the upload.
@@ -64,12 +64,14 @@ async def begin_upload(
 async def finish_upload(
     client: GridClient, folder: str, make: Callable[[str | None], Awaitable[Stat]]
 ) -> Stat:
-    """Create the file of an upload, and remove the upload's folder.
+    """Assemble the final file of a multipart upload, and remove `folder`, which holds its parts.
 
-    Both happen in one step, so that the data counts against a quota only once. If some head does
-    not support that yet, or the caller may not remove the folder, only the file is guaranteed.
+    Both happen in one atomic step, so that the data counts against a quota only once. If some head
+    does not support that yet, or the caller may not remove the folder, the file is created first
+    and the removal is best effort.
 
-    :param make: creates the file, passing its argument as `completes` of :meth:`GridClient.join`.
+    :param make: creates the file. Its argument is the folder to remove in the same step, or None;
+        see `completes` of :meth:`GridClient.join`.
     """
     stat = None
     if await client.supports_level(Level.MULTIPART):
@@ -83,10 +85,10 @@ async def finish_upload(
 
 
 async def expire_uploads(client: GridClient, place: str, limit: int | None = None) -> bool:
-    """Remove the expired uploads in the uploads folder `place`.
+    """Remove the expired multipart uploads in `place`, an `.s3-uploads` folder.
 
-    One clock may be wrong (R9), so the leader's clock and the local clock must agree that an upload
-    has expired. Both are used for its start time and for the current time.
+    Any single clock may be wrong (R9), so the leader's clock and the gateway's clock must agree
+    that an upload has expired. Both are used for its start time and for the current time.
 
     :param limit: how many of the oldest uploads to check, or None for all.
     :returns: whether the client may list the folder.
@@ -112,7 +114,9 @@ async def expire_uploads(client: GridClient, place: str, limit: int | None = Non
 
 
 async def _oldest(client: GridClient, place: str, limit: int | None) -> list[Stat]:
-    """List uploads by name, which is the order of their creation."""
+    """Return up to `limit` incomplete multipart uploads in the folder `place`, oldest first. Their
+    names sort by creation time.
+    """
     if limit is None:
         return [one async for one in client.listdir(place)]
     return (await client.list_page(place, limit=limit))[0]

@@ -91,7 +91,9 @@ class ZipStream:
         yield pack("<4s4xHHLL2x", b"PK\5\6", count, count, size, start)
 
     def _record(self, entry: Entry, method: int, crc: int, framed_size: int, size: int) -> None:
-        """Add the entry at the current offset to the central directory."""
+        """Add a record to the zip central directory for the entry that starts at the current
+        archive offset.
+        """
         name, extra, offset = entry.name.encode(), _utc_time(entry.modified), self._offset
         is_zip64 = max(framed_size, offset) >= _MAX_32
         if is_zip64:
@@ -124,7 +126,9 @@ def _local_header(entry: Entry, method: int, crc: int, size: int, *, is_zip64: b
 
 
 def _description(entry: Entry, method: int, *, is_zip64: bool) -> bytes:
-    """Pack the version, flags, method and DOS time, which both headers of an entry have."""
+    """Pack the version, flags, compression method and DOS time of a zip entry, which its local
+    header and its central directory record share.
+    """
     at = time.gmtime(min(max(entry.modified, _DOS_EARLIEST), _DOS_LATEST))
     return pack(
         "<5H",
@@ -137,7 +141,9 @@ def _description(entry: Entry, method: int, *, is_zip64: bool) -> bytes:
 
 
 def _utc_time(seconds: int) -> bytes:
-    """Pack the extra fields for a time in UTC. Readers take the DOS time for their local time."""
+    """Pack the zip extra fields that give a modification time in UTC. They are needed because zip
+    readers interpret the standard DOS timestamp as local time.
+    """
     fields = b""
     if 0 <= seconds <= _MAX_32:
         fields += pack("<2sHBL", b"UT", 5, 1, seconds)

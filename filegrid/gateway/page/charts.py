@@ -19,7 +19,9 @@ Buckets = Mapping[float, float]
 
 
 class Point(NamedTuple):
-    """The chart values at one moment. None means unknown."""
+    """The values of the web page's throughput, latency and replication charts at one moment. None
+    means unknown.
+    """
 
     at: float
     """Seconds since 1970."""
@@ -61,8 +63,8 @@ def point(
 
 
 def _by_machine(servers: Iterable[dict[str, Any]], what: str) -> float:
-    """Sum a statistic over machines. Servers on one machine report the same value, which counts
-    once.
+    """Sum the per-machine statistic `what` over the chunk servers that are not dead. Servers on the
+    same machine report the same value, so each machine counts once.
     """
     machines: dict[str, float] = {}
     for server in servers:

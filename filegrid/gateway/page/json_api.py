@@ -49,7 +49,7 @@ async def read_strings(request: Request, *names: str) -> Sequence[str]:
 
 
 def flag_in(found: Mapping[str, Any], name: str) -> bool:
-    """Return an optional boolean, which is false by default.
+    """Return the optional boolean field `name` of a JSON request, or False if it is absent.
 
     :raises HttpError: 400 if the value has another type.
     """
@@ -60,7 +60,7 @@ def flag_in(found: Mapping[str, Any], name: str) -> bool:
 
 
 def text_in(found: Mapping[str, Any], name: str) -> str:
-    """Return a required string.
+    """Return the required string field `name` of a JSON request.
 
     :raises HttpError: 400 if it is missing or not a string.
     """
@@ -72,7 +72,7 @@ def text_in(found: Mapping[str, Any], name: str) -> str:
 
 
 def number_in(found: Mapping[str, Any], name: str) -> int:
-    """Return a required positive integer.
+    """Return the required positive integer field `name` of a JSON request.
 
     :raises HttpError: 400 if it is missing or does not fit a signed 64-bit integer.
     """

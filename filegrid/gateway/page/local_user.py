@@ -1,6 +1,7 @@
 """Authenticate the user who runs `filegrid page` with their own certificate.
 
-An operator has full operator permissions on this page, which a gateway never provides.
+The page uses that certificate directly, so an operator keeps operator permissions, which a page
+served by a gateway never has.
 """
 
 from __future__ import annotations
@@ -15,7 +16,8 @@ from filegrid.model import Identity, Role
 
 
 class LocalUser:
-    """A :class:`filegrid.gateway.page.sessions.Users` for one user, who logs in with a secret URL.
+    """Authenticates the single user of `filegrid page`, who logs in with a secret URL. It
+    implements :class:`filegrid.gateway.page.sessions.Users`.
 
     :param address: the page's HOST:PORT. Other Host headers are rejected, to prevent DNS rebinding.
     :ivar secret: the login secret in the URL, which then becomes the session cookie.

@@ -40,7 +40,9 @@ _CHALLENGE = [("WWW-Authenticate", 'Cookie realm="FileGrid"')]
 
 
 class User(NamedTuple):
-    """The authenticated sender of a request. Grants refer to `name`."""
+    """The authenticated user of the web page. `name` is the user name to which permissions are
+    granted.
+    """
 
     name: str
     has_key: bool
@@ -74,7 +76,8 @@ class Users(Protocol):
 
 
 class Sessions:
-    """The gateway's implementation of :class:`Users`.
+    """Authenticates users of a gateway's web page by signed session cookie or by client
+    certificate. It implements :class:`Users`.
 
     :param client: the gateway's own client.
     """

@@ -116,8 +116,8 @@ class StatusCache:
         return latest
 
     async def _fetch_events(self, status: dict[str, Any], now: float) -> None:
-        """Fetch the event log if the epoch, a chunk server's state or chunk health has changed, or
-        if a periodic refresh is due.
+        """Fetch the grid's event log if the leader's epoch, a chunk server's state or the presence
+        of under-replicated or corrupt chunks has changed, or if a periodic refresh is due.
         """
         states = [(one["name"], one["state"]) for one in status["chunk_servers"]]
         chunks = status["chunks"]
@@ -137,11 +137,12 @@ class StatusCache:
         self._latest["events"] = _frame("events", latest)
 
     def frames(self, *, with_events: bool) -> AsyncGenerator[bytes, None]:
-        """Return one page's stream of server-sent events: the history, and then live updates.
+        """Return the stream of server-sent events for one open browser page: the past chart points,
+        and then live status updates.
 
-        A slow page skips intermediate updates.
+        A slow browser skips intermediate updates.
 
-        :param with_events: whether the user may read the event log.
+        :param with_events: whether the user may read the grid's event log.
         :raises HttpError: 503 if too many pages are open.
         """
         if self._pages >= MAX_PAGES:

@@ -61,7 +61,9 @@ class UploadsApi:
         return json_response({"folder": folder, "piece_bytes": upload.piece_bytes, "there": there})
 
     async def _end(self, request: Request) -> Answer:
-        """Join the pieces into the file. This is idempotent, in case the response is lost."""
+        """Finish a resumable upload by concatenating its pieces into the target file. This is
+        idempotent, in case the response is lost.
+        """
         client = await self._client_for(request)
         found = await read_json(request, *_KEYS)
         upload = await _upload_in(client, found)
@@ -104,7 +106,9 @@ class ResumableUpload(NamedTuple):
     tag: str
 
     async def find(self, client: GridClient) -> str | None:
-        """Return the folder that holds the pieces, or None if it does not exist."""
+        """Return the folder that holds the pieces already stored for this resumable upload, or None
+        if it does not exist.
+        """
         for depth in depths(self.path):
             with suppress(NoSuchPath, NotPermitted):
                 async for one in client.listdir(uploads_folder_at(self.path, depth)):

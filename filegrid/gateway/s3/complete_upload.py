@@ -1,6 +1,7 @@
 """CompleteMultipartUpload: join the parts into one file that shares their chunks.
 
-Data is only copied after a part whose length differs from that of the first part.
+Data is only copied if the parts differ in length, and then only the data after the first part whose
+length differs from that of part one.
 """
 
 from __future__ import annotations
@@ -53,7 +54,7 @@ async def complete_upload(call: S3Call) -> Answer:
 
 
 class RequestedPart(NamedTuple):
-    """A part that the request lists for the object.
+    """One part of a multipart upload, as listed in a CompleteMultipartUpload request.
 
     :ivar checksums: the part's base64 checksums, by algorithm.
     """
@@ -207,8 +208,8 @@ async def _part_checksum(client: GridClient, part: Stat, name: str) -> str:
 
 
 def _md5_of(part: Stat) -> bytes:
-    """Return a part's contribution to the multipart ETag. A copied part's ETag may not be an
-    MD5.
+    """Return the 16 bytes that a part contributes to the multipart object's ETag: the part's ETag
+    if that has the form of an MD5, or else the MD5 of its ETag.
     """
     etag = etag_of(part)
     if re.fullmatch("[0-9a-f]{32}", etag):

@@ -29,7 +29,9 @@ _RANGE = re.compile(r"(from-[0-9]+) ([0-9]+) ([0-9]+)")
 
 
 class CopiedRange(NamedTuple):
-    """A byte range of the immutable snapshot at `path`."""
+    """The byte range that an UploadPartCopy part refers to, within the immutable copy of the source
+    object at `path`.
+    """
 
     path: str
     span: Span
@@ -52,9 +54,10 @@ def size_of(part: Stat) -> int:
 async def copy_range(
     client: GridClient, source: Stat, span: Span, path: str, checksum: tuple[str, str] | None
 ) -> Stat:
-    """Create a part at `path` that refers to a range of `source`.
+    """Create a multipart upload part at `path` that refers to a byte range of `source` instead of
+    holding data.
 
-    :param checksum: the algorithm and value for the range, if the upload has an algorithm.
+    :param checksum: the checksum algorithm and value of the range, if the upload uses checksums.
     :raises NoSuchPath: if the upload's folder no longer exists.
     """
     name = f"from-{source.version}"
@@ -72,7 +75,8 @@ async def copy_range(
 
 
 def whole_source(parts: Sequence[Stat]) -> str | None:
-    """Return the path of the one snapshot that the parts cover contiguously from byte 0, or None.
+    """Return the path of the source snapshot if all parts of a multipart copy are consecutive
+    ranges of that one snapshot, starting at byte 0. Otherwise return None.
 
     The caller must compare sizes to learn whether the parts cover the whole snapshot.
     """
@@ -87,7 +91,9 @@ def whole_source(parts: Sequence[Stat]) -> str | None:
 
 
 async def materialize(client: GridClient, part: Stat, chunk_bytes: int | None) -> Stat:
-    """Return a file with the part's data, copying the range if the part only refers to one."""
+    """Return a file that holds the data of a multipart upload part. If the part only refers to a
+    byte range of another object, copy that range into a new file.
+    """
     copied = CopiedRange.of(part)
     if copied is None:
         return part

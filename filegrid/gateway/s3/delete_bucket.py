@@ -33,8 +33,8 @@ async def delete_bucket(call: S3Call) -> Answer:
 
 
 async def _abort_uploads(call: S3Call) -> None:
-    """Abort the bucket's incomplete uploads, which can be in any folder that their creator could
-    write.
+    """Abort the bucket's incomplete multipart uploads. The whole bucket is searched, because their
+    parts can be stored in any folder that the uploader could write to.
     """
     after: str | None = ""
     while after is not None:

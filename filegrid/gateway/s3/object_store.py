@@ -144,7 +144,9 @@ async def drop_folder(client: GridClient, folder: Stat) -> None:
 
 
 def is_key(stat: Stat, key: str) -> bool:
-    """Return whether the entry found at a key's path is an S3 object with that key."""
+    """Return whether `stat` is visible as the S3 object `key`. A key that ends with a slash needs a
+    folder that was stored as an object, and any other key needs a file.
+    """
     return FOLDER in stat.metadata if key.endswith("/") else not stat.is_folder
 
 
@@ -177,7 +179,9 @@ async def _mkdir(client: GridClient, path: str, wanted: Attributes) -> None:
 
 
 async def prune_folders(client: GridClient, folder: str) -> None:
-    """Remove empty, implicitly created folders, from `folder` upwards."""
+    """Remove `folder` and then its ancestors below the bucket, as long as each is empty and was
+    created only as the parent of S3 objects.
+    """
     while folder.count("/") > 1:
         page = await client.list_keys(f"{folder}/", limit=2, folders_with=IMPLICIT)
         if [one.path for one in page.keys] != [folder] or FOLDER in page.keys[0].metadata:
@@ -190,8 +194,8 @@ async def prune_folders(client: GridClient, folder: str) -> None:
 
 
 async def try_prune_folders(client: GridClient, folder: str) -> None:
-    """Run :func:`prune_folders` and ignore errors, because the request itself has already
-    succeeded.
+    """Remove empty parent folders with :func:`prune_folders`, and ignore errors, because the S3
+    request itself has already succeeded.
     """
     with suppress(GridError):
         await prune_folders(client, folder)

@@ -61,7 +61,9 @@ class Sums:
     upload: str = ""
 
     def to_metadata(self) -> dict[str, str]:
-        """Encode the properties as a metadata entry, or return no entry if none is set."""
+        """Encode the size, ETag, checksum and upload id as one file metadata entry. Return no entry
+        if only the size is set.
+        """
         words = [f"size={self.size}"]
         if self.etag:
             words.append(f"etag={self.etag}")
@@ -73,8 +75,8 @@ class Sums:
 
     @classmethod
     def of(cls, stat: Stat) -> Sums:
-        """Read the properties from a file's metadata, ignoring them if the file's size has
-        changed.
+        """Read the S3 ETag, checksum and upload id from a file's metadata. They are ignored as
+        stale if the file's size has changed since they were stored.
         """
         words = dict(word.partition("=")[::2] for word in stat.metadata.get(SUMS, "").split(" "))
         if words.pop("size", "") != str(stat.size):

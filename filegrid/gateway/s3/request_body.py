@@ -83,7 +83,8 @@ class RequestBody:
             self._sums.add(name)
 
     def take_checksums(self) -> dict[str, str]:
-        """Return the checksum headers, and do not verify the body against them.
+        """Return the checksums in the request's headers, by algorithm, and exclude them from the
+        verification of the body.
 
         In CompleteMultipartUpload they describe the object rather than the request body.
         """
@@ -123,7 +124,9 @@ class RequestBody:
         return b"".join(pieces), received
 
     async def _batch(self) -> list[Bytes]:
-        """Return the next decoded pieces, or an empty list at the end of the body."""
+        """Return the next batch of request body data with any `aws-chunked` framing removed, or an
+        empty list at the end of the body.
+        """
         batch: list[Bytes] = []
         size = 0
         while size < BATCH_BYTES and (data := await self._body.next()):

@@ -124,7 +124,8 @@ def _describe(part: Stat) -> dict[str, str | int]:
 
 
 async def list_uploads(call: S3Call) -> Answer:
-    """Handle ListMultipartUploads for the uploads stored in the bucket and in the prefix's folders.
+    """Handle ListMultipartUploads. Only uploads whose parts are stored in the bucket's folder, or
+    in a folder along the requested prefix, are found.
 
     See :mod:`filegrid.gateway.s3.upload_folders`.
     """
@@ -183,7 +184,7 @@ async def list_uploads(call: S3Call) -> Answer:
 
 
 def _is_after(upload: tuple[str, str], marker: tuple[str, str]) -> bool:
-    """Return whether an upload sorts after a marker. A marker without an id skips all uploads of
-    its key.
+    """Return whether a multipart upload sorts after the pagination marker of a listing. Both are
+    (key, upload id) pairs. A marker without an id skips all uploads of its key.
     """
     return upload > marker if marker[1] else upload[0] > marker[0] or not marker[0]

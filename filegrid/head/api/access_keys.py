@@ -48,8 +48,9 @@ def resolve_acting_user(
 ) -> Caller:
     """Return `caller` with the name of the user that it acts for, if it is a gateway.
 
-    :param request: the name of the request's field in ``Call``.
-    :param log_time_ms: returns the current log time, by which share links expire.
+    :param request: the request's type, as the name of its field in the ``Call`` message.
+    :param log_time_ms: returns the time recorded in the replicated log, by which share links
+        expire.
     :raises NotPermitted: if a gateway names no user, or a caller that is not a gateway names one.
     """
     access_key = caller.call.acting_for
@@ -110,7 +111,7 @@ class AccessKeyUsage(Worker):
         return wire.SigningKey(name=found.name, signing_key=derived)
 
     def housekeep(self) -> None:
-        """Log the keys that were used since the last entry, if any."""
+        """Record in the replicated log which access keys were used since the last such record."""
         if self._used and not len(self._tasks):
             self._tasks.begin(self._record_usage())
 

@@ -1,4 +1,6 @@
-"""Issue and renew certificates for nodes and users, signed by the heads' delegated authority."""
+"""Issue and renew certificates for nodes and users. The heads sign them with an intermediate
+certificate authority, so they do not need the grid's root key.
+"""
 
 from __future__ import annotations
 
@@ -79,7 +81,9 @@ class EnrollmentHandlers:
 
     @answers(OPERATORS, wire.Invite)
     async def _invite(self, caller: Caller, request: wire.Invite) -> wire.Invited:
-        """Create an invitation. This is idempotent, because its public key identifies it."""
+        """Create an invitation, a one-time credential with which a new node or user obtains a
+        certificate. This is idempotent, because the invitation's public key identifies it.
+        """
         if request.role not in {role.value for role in HOLDERS}:
             raise InvalidRequest("unknown role", request.role)
         if not re.fullmatch(NAME_PATTERN, request.name):
@@ -147,7 +151,9 @@ class EnrollmentHandlers:
         return expected
 
     async def _add_head(self, name: str, address: str) -> None:
-        """Add the head to the grid. Inviting a head implies that it should become a voter."""
+        """Add a head that has just redeemed its invitation to the grid's membership, so that it
+        becomes a voter.
+        """
         head = values_pb2.AddHead(name=name, address=str(Address.parse(address)))
         await self._commit(journal.Command(add_head=head))
 

@@ -24,7 +24,7 @@ _log = Logger()
 
 
 class FailureReportHandlers:
-    """Investigates failure reports on the leader."""
+    """Investigates, on the leader, clients' reports that a chunk server failed a request."""
 
     def __init__(self, fleet: Fleet, reach: ReachabilityMonitor) -> None:
         self._roster = fleet.roster
@@ -35,7 +35,8 @@ class FailureReportHandlers:
 
     @answers(CLIENTS, head_pb2.Complain)
     async def _complain(self, caller: Caller, request: head_pb2.Complain) -> frame_pb2.Done:
-        """Check that the reported server is reachable (see reachability.py).
+        """Handle a client's report that a chunk server failed a request, by checking whether that
+        server is reachable (see reachability.py).
 
         If the client reports corrupt data, also ask the server to verify its replica.
         """

@@ -184,7 +184,9 @@ class FileHandlers:
         return outcome
 
     def _command_template(self, caller: Caller) -> journal.Command:
-        """Return a command with the fields that all commands of one call share."""
+        """Return a log command with the fields that all changes in one request share: the caller's
+        identity, the trash retention time and the default replication.
+        """
         command = journal.Command(
             client=caller.peer.name,
             trash_ms=self._settings.trash_seconds * 1000,
@@ -202,8 +204,10 @@ class FileHandlers:
         *,
         among_many: bool = False,
     ) -> journal.Entry:
-        """Build the log entry for a client's change.
+        """Build the replicated log entry for a client's namespace change.
 
+        :param template: the fields that all changes in the request share.
+        :param once: the session and sequence number by which a retry is recognized.
         :param among_many: whether the change is part of a batch; passed to :func:`digests_of`.
         """
         entry = journal.Entry()
@@ -225,7 +229,8 @@ class FileHandlers:
     def _admit(
         self, publish: values_pb2.Publish, once: values_pb2.Once | None, among_many: bool
     ) -> None:
-        """Validate a new file's inline data, if any. No head checks it once it is in the log.
+        """Check the size and digest of a new file's inline data (small contents sent to the heads
+        with the metadata), if any. No head checks the data once it is in the replicated log.
 
         :raises Busy: if the heads cannot accept inline data now.
         """
@@ -251,7 +256,9 @@ class FileHandlers:
     def _admit_copy(
         self, copy: values_pb2.CopyFile, asker: journal.Asker, once: values_pb2.Once | None
     ) -> None:
-        """Raise Busy if the source's inline data must be flushed before it can be copied."""
+        """Raise Busy if the source of a copy has inline data (small contents held by the heads)
+        that must first be flushed to the chunk servers.
+        """
         if not copy.sources or (once is not None and self._view.is_answered(once)):
             return
         try:  # only the last source can be small enough to be inline

@@ -1,4 +1,6 @@
-"""Truncate lists in responses so that they fit in a frame, however long their paths are."""
+"""Truncate lists in responses so that they fit in one size-limited RPC message (a frame), however
+long their paths are.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +15,9 @@ of the response.
 
 
 def truncate_to_frame(entries: RepeatedCompositeFieldContainer[Any]) -> bool:
-    """Drop the entries that would not fit in a frame, and return whether any were dropped."""
+    """Drop entries from the end of a response's list so that it fits in one RPC message, and return
+    whether any were dropped.
+    """
     size = 0
     for count, entry in enumerate(entries, 1):
         size += entry.ByteSize()

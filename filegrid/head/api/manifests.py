@@ -1,4 +1,6 @@
-"""Serve manifests, which give readers the locations of a file's chunks or its inline data."""
+"""Serve manifests. A manifest lists a file's chunks with their replica locations, or carries the
+contents of a small file that the heads still hold (inline data).
+"""
 
 from __future__ import annotations
 
@@ -104,11 +106,12 @@ class ManifestHandlers:
         opened: wire.OpenedFile,
         node: Node | None = None,
     ) -> None:
-        """Open a file and add the first page of its manifest.
+        """Look up a file for reading, and return its metadata and the first page of its manifest
+        (chunk list) in `opened`.
 
-        :param opened: the message to fill in, which avoids a copy.
-        :param node: the node at the path, if it is already known and the client accepts inline
-            data. It may be a symbolic link.
+        :param opened: the response to fill in, which avoids a copy.
+        :param node: the namespace entry at the path, which may be a symbolic link. Pass it only if
+            it is already known and the client accepts file contents in the response.
         """
         if node is None and request.takes_data:
             node = seen.opened(request.path)
@@ -129,8 +132,11 @@ class ManifestHandlers:
         content_id: bytes,
         first_index: int,
     ) -> None:
-        """Fill in a manifest page, or raise Busy if this client cannot read the file until its
-        inline data is flushed or its extents are merged.
+        """Fill in one page of a file's manifest (chunk list).
+
+        :raises Busy: if this client cannot read the file until data held by the heads is flushed to
+            the chunk servers, or until a chunk stored as several pieces (extents) is merged into
+            one.
         """
         limit = min(request.limit or MAX_PLACED, MAX_PLACED)
         pending = self._fill(seen, caller, page, request, content_id, first_index, limit)
@@ -150,7 +156,9 @@ class ManifestHandlers:
     def add_pages(
         self, caller: Caller, seen: AuthorizedView, request: wire.List, listing: wire.Listing
     ) -> None:
-        """Add the manifest of each single-chunk file to a listing, while the response has space."""
+        """Add the chunk locations or inline contents of each single-chunk file to a folder listing,
+        while the response has space.
+        """
         # Very long paths leave less space.
         size = max(0, listing.ByteSize() + MAX_DATA_BYTES - MAX_LIST_BYTES)
         for node in listing.nodes:
@@ -169,9 +177,11 @@ class ManifestHandlers:
         first_index: int,
         limit: int,
     ) -> str:
-        """Fill in a manifest page and return "", or return the step that must happen first.
+        """Fill in one page of a file's manifest (chunk list) and return "", or return the step that
+        must happen before this client can read the file.
 
-        That step is "flush" for inline data, or "merge" for extents that the client cannot read.
+        The step is "flush" if data held by the heads must move to the chunk servers, or "merge" if
+        a chunk stored as several pieces (extents) must be merged into one.
         """
         is_opened = request.takes_data and not isinstance(request, wire.Manifest)
         if is_opened and self._inline_cache.fill(page, content_id):

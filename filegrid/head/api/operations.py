@@ -81,7 +81,9 @@ class OperatorHandlers:
         return frame_pb2.Done()
 
     def _attributed(self, caller: Caller, command: journal.Command) -> journal.Command:
-        """Add the caller's identity to `command`, if every head supports that field."""
+        """Record in a log command which user requested it, if every head's release supports that
+        field.
+        """
         if self._level() >= Level.RIGHTS:
             command.asked_by.CopyFrom(asker_of(caller))
         return command
@@ -90,8 +92,9 @@ class OperatorHandlers:
     async def _discard_unknown(
         self, caller: Caller, request: backup_pb2.DiscardUnknown
     ) -> backup_pb2.UnknownChunks:
-        """Allow garbage collection of the unreferenced chunks that are kept as a precaution: those
-        from before a restore (R12), and those of which unusually many appeared at once (R14).
+        """Allow garbage collection of chunks that no file refers to, but that were kept in case the
+        metadata is wrong: those from before a restore from backup (R12), and those that appeared in
+        unusually large numbers at once (R14).
         """
         count = len(self._redundancy.unknown) + self._collector.held_back
         if not request.dry_run:

@@ -96,7 +96,8 @@ def check(request: str, caller: Caller, view: Namespace) -> None:
 
 
 class GrantHandlers:
-    """Handles requests that list grants. SetGrant is handled like any other change.
+    """Handles requests that list permission grants. A request that sets a grant goes through the
+    replicated log instead, like any namespace change.
 
     :param present: returns the names of the connected clients.
     """

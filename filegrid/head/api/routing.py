@@ -46,7 +46,8 @@ LEADER_HANDLERS = (
 class RequestRouter:
     """Dispatches each request to its handler after checking the caller's permissions.
 
-    :param leadership: returns the current term, or None if this head is not the leader.
+    :param leadership: returns the object that serves requests in this leadership term, or None if
+        this head is not the leader.
     :param refusal: returns the error to raise if this head is not the leader.
     """
 

@@ -1,4 +1,6 @@
-"""List share links, which give access without an account. Creating one is an ordinary change."""
+"""List share links, which give access to a file or folder without an account. Links are created
+elsewhere, through the replicated log like any namespace change.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,10 @@ MAX_LISTED = 500
 
 
 class ShareHandlers:
-    """Handles requests that list share links. `log_time_ms` returns the current log time."""
+    """Handles requests that list share links.
+
+    :param log_time_ms: returns the time recorded in the replicated log, by which links expire.
+    """
 
     def __init__(
         self, runtime: Runtime, view: Namespace, *, log_time_ms: Callable[[], int]

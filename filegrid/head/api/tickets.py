@@ -36,12 +36,13 @@ _log = Logger()
 
 
 class TicketIssuer(Worker):
-    """Issues tickets and rotates their secrets during one term.
+    """Issues tickets, the short-lived tokens that authorize a client to access a chunk, and rotates
+    their signing secrets during one leadership term.
 
-    :param propose: commits a command.
-    :param log_time_ms: returns the current log time.
-    :param period_seconds: the length of a ticket period. Each period costs one log entry, and one
-        more request from every active reader.
+    :param propose: commits a command to the replicated log.
+    :param log_time_ms: returns the current time according to the replicated log.
+    :param period_seconds: how often a new validity period for tickets starts. Each period costs one
+        log entry, and one more request from every active reader.
     :param servers_have_keys: returns whether all live chunk servers have received the secrets.
     """
 
@@ -71,7 +72,9 @@ class TicketIssuer(Worker):
     def applied(
         self, entries: Sequence[journal.Entry], outcomes: Sequence[journal.Outcome]
     ) -> None:
-        """Invalidate the cached keys if any of the entries affects tickets."""
+        """Drop the cached ticket signing keys if a newly applied log entry changes a permission
+        grant or starts a new validity period for chunk access tickets.
+        """
         if any(entry.command.WhichOneof("change") in _TICKET_COMMANDS for entry in entries):
             self._cached_keys = self._is_open = None
 

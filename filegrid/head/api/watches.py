@@ -49,7 +49,8 @@ COALESCE_SECONDS = 0.05
 class _Watcher:
     """A client that is waiting for the next change under a path.
 
-    :ivar woken: fires with the number of the change before the one that affects the path.
+    :ivar woken: fires when a change affects the path, with the audit log sequence number just
+        before that change, from which the client resumes reading.
     """
 
     path: str
@@ -57,9 +58,10 @@ class _Watcher:
 
 
 class WatchHandlers(Worker):
-    """Handles audit log requests during one term.
+    """Handles requests that read or watch the audit log of namespace changes, during one leadership
+    term.
 
-    :param check: raises if the grid does not record changes yet.
+    :param check: raises an error if the grid does not keep an audit log yet.
     """
 
     def __init__(
@@ -93,7 +95,9 @@ class WatchHandlers(Worker):
         return answer
 
     def _read_page(self, caller: Caller, request: GetHistory, path: str, after: int) -> History:
-        """Return the first page of matching changes, without waiting."""
+        """Return one page of the audit log entries after sequence number `after` that match the
+        request and that the caller may see, without waiting for new ones.
+        """
         seen = self._namespace.seen_by(asker_of(caller))  # permissions may change between calls
         found, last = seen.changes_after(after, path, MAX_SCANNED, as_kept=request.as_kept)
         answer = History(after=last, more=last - after >= MAX_SCANNED)
@@ -112,7 +116,9 @@ class WatchHandlers(Worker):
     # Long polling.
 
     async def _wait(self, path: str, after: int, seconds: float) -> int:
-        """Wait for a change under `path` or a timeout. Return the change number to resume after."""
+        """Wait up to `seconds` for a change under `path`. Return the audit log sequence number
+        after which to resume reading.
+        """
         if self._count >= MAX_WATCHERS:
             raise Busy(
                 f"too many clients are watching for changes (the limit is {MAX_WATCHERS})",
@@ -138,7 +144,7 @@ class WatchHandlers(Worker):
         return max(after, before)
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """Wake the watchers that the newly recorded changes affect."""
+        """Wake the clients that are watching a path which the new audit log entries affect."""
         while self._count:
             found = self._namespace.changes_after(self._seen, MAX_SCANNED, as_kept=True)
             for change in found:
@@ -149,7 +155,10 @@ class WatchHandlers(Worker):
                 return
 
     def _affected_paths(self, change: Change) -> Iterator[str]:
-        """Yield the paths whose watchers `change` affects, consistently with :func:`concerns`."""
+        """Yield the watched paths that `change` may affect: its own paths, their ancestors, and
+        watched paths inside the affected subtrees. This must agree with the filter
+        :func:`concerns`.
+        """
         yield ""
         for path in {change.path: None, change.source: None}:
             while path:

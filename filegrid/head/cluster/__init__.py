@@ -1,1 +1,3 @@
-"""The head among its peers: membership, the standby role and the verdicts of health nodes."""
+"""Coordination between heads (metadata servers): membership, the standby role, and the health
+nodes' reports of which nodes are up.
+"""

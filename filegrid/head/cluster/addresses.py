@@ -71,7 +71,9 @@ class HeadAddresses:
         self._sent_to_clients.pop(link, None)
 
     def tick(self) -> None:
-        """Dial, remember and announce the heads that were added to the grid."""
+        """Connect to the heads that were added to the grid, save their addresses for the next
+        start, and send the current list to clients.
+        """
         added = self._added()
         self._roster.learn_heads(added)
         self._election.learn(
@@ -98,8 +100,8 @@ class HeadAddresses:
         return [address for address in heads.values() if address]
 
     def _dial_back(self) -> None:
-        """Connect back to heads that have connected to this one, if the grid lost their addresses
-        in a restore.
+        """Connect to heads whose addresses were lost when the metadata was restored from a backup,
+        using the address that each one gave when it connected to this head.
         """
         unlocated = {one.name for one in self._namespace.heads() if one.wanted and not one.address}
         now = self._runtime.clock.seconds()

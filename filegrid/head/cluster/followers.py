@@ -85,10 +85,10 @@ class Followers:
     # Voter changes.
 
     async def reconcile_voters(self) -> None:
-        """Add or remove one voter, to approach the desired membership.
+        """Add or remove one voting head, to approach the membership that the operator requested.
 
-        A change starts only after the previous one is committed (R7).
-        :mod:`filegrid.head.state.membership` explains why this is safe.
+        A change starts only after the previous one is committed, so that the old and new majorities
+        always overlap (R7). See :mod:`filegrid.head.state.membership`.
         """
         await self._record_addresses()
         if self._log.configuration_index > self._log.commit_index:
@@ -121,8 +121,8 @@ class Followers:
                 )
 
     async def _record_addresses(self) -> None:
-        """Commit the address of a head that has returned after a restore, so that all nodes learn
-        it.
+        """Commit to the log the address of a head that has reconnected after a restore from backup
+        lost that address, so that all nodes learn it.
         """
         reached = {member.name: address for member, address in self._election.linked()}
         reached[self._election.me.name] = self._address
@@ -199,8 +199,8 @@ class Followers:
     def status(self) -> list[wire.HeadStatus]:
         """Return the status of every head that votes or is reachable.
 
-        A head that could not take over counts as down: it has no vote, is silent, or has been
-        joined by fewer than half of the chunk servers.
+        A head that could not take over as leader counts as down: it has no vote, is unresponsive,
+        or has connections from fewer than half of the chunk servers.
         """
         heads = {
             self._election.me.name: wire.HeadStatus(
@@ -249,7 +249,9 @@ class Followers:
         return lacking
 
     def missing(self) -> Iterator[str]:
-        """Describe each head that should vote, has no vote yet and cannot be reached."""
+        """Yield a status warning for each head that should be a voter, but has no vote yet and
+        cannot be reached.
+        """
         present = {one.name for one in self._log.voters}
         present |= {member.name for member, _ in self._election.linked()}
         for head in self._namespace.heads():

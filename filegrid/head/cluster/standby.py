@@ -97,7 +97,9 @@ class Standby:
     # Requests from clients.
 
     def refusal(self) -> NotLeader:
-        """Return the error for a request that only the leader serves, with the leader's address."""
+        """Return the NotLeader error with which a standby head redirects a client to the leader's
+        address.
+        """
         leader = self._election.leader
         where = f"; the leader is {leader.name}" if leader is not None else ""
         return NotLeader(
