@@ -71,7 +71,7 @@ class TransferReport:
     counted: Callable[[Usage], None] | None = None
 
     def expect_all(self, files: int, size: int) -> None:
-        """Report the final totals of the transfer."""
+        """Report the total number of files and bytes that the transfer has to handle."""
         if self.counted is not None:
             self.counted(Usage(files=files, bytes=size))
 
@@ -117,7 +117,9 @@ async def transfer_file(
 async def counting(
     report: TransferReport, count: Callable[[], Coroutine[Deferred[Any], Any, Usage]]
 ) -> AsyncIterator[None]:
-    """Count the totals in the background during a transfer, if the report asks for them."""
+    """Count a transfer's files and bytes in the background while it runs, if `report` has a
+    callback for the totals.
+    """
     on_counted = report.counted
     if on_counted is None:
         yield

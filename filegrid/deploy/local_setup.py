@@ -87,7 +87,9 @@ def _ports(shape: Shape) -> dict[str, int]:
 
 
 def _write_certificates(folder: Path, home: Home, previous_home: PreviousHome | None) -> str:
-    """Create the authority and any certificates that were not inherited. Return the grid id."""
+    """Create the certificate authority and the certificates of a new grid, except those that can be
+    copied from `previous_home`. Return the grid id.
+    """
     from filegrid.net.pki.authority import Authority
 
     grid_id = previous_home.grid_id if previous_home is not None else uuid.uuid4().hex

@@ -120,8 +120,8 @@ class PreviousHome:
 
     @property
     def had_grants(self) -> bool:
-        """Whether the old grid restricted access with grants, judging by whether any chunk server
-        required access tickets when it last ran.
+        """Whether the old grid had access control rules (grants), judging by whether any chunk
+        server required access tickets from clients when it last ran.
 
         :raises IntegrityError: if a ticket key file is damaged.
         """

@@ -29,7 +29,8 @@ a function that reads (length, offset). Offsets include the header page.
 
 
 def recency(header: BackupHeader) -> tuple[int, int, int]:
-    """Return a sort key that orders metadata from oldest to newest.
+    """Return a sort key that orders metadata backups from oldest to newest: by restore generation
+    (lineage), then election epoch, then log index.
 
     The epoch ranks above the index: a later epoch's log has every acknowledged change, even if a
     deposed leader's log is longer.
@@ -38,7 +39,9 @@ def recency(header: BackupHeader) -> tuple[int, int, int]:
 
 
 def scan(folder: Path, grid_id: str, salvage: Salvage) -> Store:
-    """Open a chunk server's data folder, and add its chunk headers to `salvage`."""
+    """Open a chunk server's data folder, and add its chunk headers to `salvage`, which reconstructs
+    file versions from them.
+    """
     from filegrid.chunk.store import Store
     from filegrid.storage.disk import RealDisk
 
@@ -66,8 +69,8 @@ def stored_revocations(folders: Iterable[Path]) -> list[Revocation]:
 
 
 def survivors(nodes: Path, grid_id: str, scratch: Path) -> list[MetadataSource]:
-    """Return the metadata database of each surviving head, ordered by the number of inline files
-    that it has lost, fewest first.
+    """Return the metadata database of each surviving head. Those that have lost the fewest inline
+    files (small files whose data is kept on the heads) come first.
 
     :param scratch: an empty folder that receives copies of the heads' data.
     """

@@ -1,4 +1,6 @@
-"""A bounded, deduplicated log of elections and health verdicts."""
+"""A bounded, deduplicated log of elections and of the health nodes' verdicts that a leader is
+unfit.
+"""
 
 from __future__ import annotations
 
@@ -36,6 +38,8 @@ class ElectionEventLog:
 
 
 def _key(event: Event) -> tuple[int, ...]:
-    """Return an event's identity: its kind and epoch, plus the timestamp for a verdict."""
+    """Return the key by which duplicate election events are detected: the kind and epoch, plus the
+    timestamp for a health node verdict.
+    """
     is_verdict = event.kind == Event.KIND_VERDICT
     return (event.kind, event.epoch, event.at_ms if is_verdict else 0)

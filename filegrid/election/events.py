@@ -15,7 +15,7 @@ from filegrid.election.quorum import Member, Membership
 
 @dataclass(frozen=True, slots=True)
 class Received:
-    """A message has arrived from a sender that its link has authenticated."""
+    """An election message has arrived from a member that was authenticated by its connection."""
 
     sender: Member
     message: Message
@@ -23,8 +23,8 @@ class Received:
 
 @dataclass(frozen=True, slots=True)
 class Tick:
-    """Time has passed. The caller delivers this event at
-    :attr:`filegrid.election.bully.Bully.wake_at`; an early one is harmless.
+    """A timer event, which lets the election state machine check its timeouts. The caller delivers
+    it at :attr:`filegrid.election.bully.Bully.wake_at`; an early one is harmless.
     """
 
 
@@ -88,7 +88,9 @@ Event: TypeAlias = Received | Tick | Stored | Suspect | Configure | HandOver | C
 
 @dataclass(frozen=True, slots=True)
 class Send:
-    """Send a message, best effort. Drop it if that incarnation of the member is not connected."""
+    """Send an election message, best effort. Drop it if the member is not connected, or is
+    connected with a different data folder (incarnation).
+    """
 
     to: Member
     message: Message

@@ -51,12 +51,16 @@ class Timing:
 
     @property
     def renew_seconds(self) -> float:
-        """The interval between renewals, which allows three in a row to be lost."""
+        """The interval between the leader's lease renewals, which allows three in a row to be
+        lost.
+        """
         return self.lease_seconds / RENEWALS
 
     @property
     def reply_seconds(self) -> float:
-        """The normal time allowed for a request, its disk write and its reply."""
+        """The normal time allowed for an election request, the recipient's disk write and its
+        reply.
+        """
         return max(self.lease_seconds / 8, MIN_REPLY_SECONDS)
 
     @property
@@ -81,9 +85,11 @@ class Timing:
 
     @property
     def defer_seconds(self) -> float:
-        """How long a candidate waits for a higher-ranked member that has answered (R6).
+        """How long a candidate waits for a higher-ranked member that has answered its pre-vote
+        request to win the election instead (R6).
 
-        That allows for the member's grant to end, and for its election and announcement.
+        That allows for the member's lease grant to the old leader to end, and for its election and
+        announcement.
         """
         return self.spread_seconds + self.yield_seconds
 
@@ -96,7 +102,8 @@ class Timing:
 
     @property
     def rest_seconds(self) -> float:
-        """How long an unfit leader stays out of elections and is refused lease grants.
+        """How long a leader that the health nodes have declared unfit stays out of elections and is
+        refused lease renewals.
 
         That is long enough for it to lose its lease and for another member to be elected.
         """
@@ -104,7 +111,9 @@ class Timing:
 
 
 class LeaderLease:
-    """The leader's view of its lease. Each grant is timed from when its renewal was sent."""
+    """The leader's record of which members have granted its lease, and until when. Each grant is
+    timed from when the leader sent the renewal request.
+    """
 
     def __init__(self, timing: Timing, now: float) -> None:
         self.renew_at = now
@@ -117,7 +126,9 @@ class LeaderLease:
         self._granted_seconds: dict[Member, float] = {}
 
     def renew(self, now: float) -> int:
-        """Return the sequence number for a renewal that will be sent no earlier than `now`."""
+        """Record that the leader sends a lease renewal request no earlier than `now`, and return
+        the request's sequence number.
+        """
         oldest_at = now - self._timing.lease_seconds
         self._sent_at = {n: at for n, at in self._sent_at.items() if at > oldest_at}
         shortest = min([self._timing.lease_seconds, *self._granted_seconds.values()])
@@ -127,7 +138,8 @@ class LeaderLease:
         return self._sequence
 
     def granted(self, member: Member, sequence: int, lease_seconds: float = 0) -> None:
-        """Record a grant. A grant for a renewal more than one lease old has no effect.
+        """Record that `member` granted the leader's lease renewal request number `sequence`. A
+        reply to a request more than one lease period old has no effect.
 
         :param lease_seconds: the grantor's lease length, which caps the grant; 0 means the same as
             ours.
@@ -160,8 +172,8 @@ class LeaderLease:
         return sorted(others, reverse=True)[needed - 1]
 
     def lapses_at(self, me: Member, membership: Membership) -> float:
-        """Return when the leader must step down. A new leader has one lease period to get
-        grants.
+        """Return when the leader must step down unless a majority renews its lease. A new leader
+        has one lease period to get its first majority.
         """
         return max(
             self.until(me, membership),
@@ -194,7 +206,9 @@ class Abstention:
         self._grant = _Granted(leader, epoch, now + self._timing.grant_seconds)
 
     def released(self, leader: Member, epoch: int) -> None:
-        """Cancel the grant to `leader`, which no longer serves in `epoch` or any earlier epoch."""
+        """Cancel this member's lease grant to `leader`, so that it may vote again. That leader no
+        longer serves in `epoch` or any earlier epoch.
+        """
         grant = self._grant
         if grant is not None and grant.leader == leader and grant.epoch <= epoch:
             self._grant = None

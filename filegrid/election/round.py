@@ -10,7 +10,8 @@ class Round:
 
     :param epoch: the epoch that the member wants to lead.
     :param closes_at: the deadline for replies.
-    :param insists: whether the member has already deferred once, and will not do so again.
+    :param insists: whether the candidate has already waited once for a higher-ranked member to be
+        elected, and will not wait again.
     """
 
     def __init__(self, me: Member, epoch: int, closes_at: float, *, insists: bool = False) -> None:
@@ -30,7 +31,9 @@ class Round:
         self._backers.add(member)
 
     def is_complete(self, membership: Membership) -> bool:
-        """Return whether there is no need to wait for more replies."""
+        """Return whether the candidate can stop waiting for replies: every voter has replied or is
+        unreachable, or it no longer waits for higher-ranked members.
+        """
         return self.insists or membership.voters <= self._replied
 
     def has_majority_support(self, membership: Membership) -> bool:

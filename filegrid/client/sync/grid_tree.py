@@ -53,9 +53,9 @@ _Pair: TypeAlias = Pair[LocalEntry, GridEntry]
 
 
 class GridTree(FileTree[GridEntry, LocalEntry]):
-    """A folder of the grid.
+    """A folder of the grid as the source or target of a transfer.
 
-    :param named: as the source, list these paths in place of the root's entries.
+    :param named: if this is the source, the paths to transfer instead of the folder's own entries.
     :param recursive: whether `named` may include folders.
     :param keeps_attributes: whether the heads support permissions, times and links.
     """

@@ -22,13 +22,17 @@ linked.
 
 
 def mark(path: str, first: str) -> str:
-    """Return the marker that links `path` to the group's first name, or "" if it is too long."""
+    """Return the metadata value that marks `path` as a hard link to `first`, the first path of the
+    same file. It is a URL-quoted relative path, or "" if that is too long.
+    """
     found = quote(posixpath.relpath(first, posixpath.dirname(path)))
     return found if len(found) <= MAX_MARK_BYTES else ""
 
 
 def first_of(stat: Stat) -> str | None:
-    """Return the first name of a file's hard link group, or None if it is not hard-linked."""
+    """Return the path that a file's metadata names as the first of its hard links, or None if it
+    was not uploaded as a hard link.
+    """
     found = stat.metadata.get(KEY)
     if not found or stat.kind != "file":
         return None

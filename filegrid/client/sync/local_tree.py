@@ -48,10 +48,11 @@ _Pair: TypeAlias = Pair[GridEntry, LocalEntry]
 
 
 class LocalTree(FileTree[LocalEntry, GridEntry]):
-    """A local folder. Nothing is written through a link below the root.
+    """A local folder as the source or target of a transfer. Nothing is written through a symbolic
+    link below it.
 
     :param saves: writes small files in groups.
-    :param named: as the source, list these paths in place of the root's entries.
+    :param named: if this is the source, the paths to transfer instead of the folder's own entries.
     :param recursive: whether `named` may include folders.
     """
 
@@ -196,7 +197,9 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
                 await saves.add(self._save(small[start : start + BATCH_SIZE], arrived))
 
     def _small_file(self, pair: _Pair, source: GridEntry) -> SmallFile | None:
-        """Return the file to save, if all of its data came with the listing."""
+        """Return a small grid file, ready to be written locally, if the folder listing included all
+        of its data. Otherwise return None.
+        """
         content = source.content
         if content is None or content.stat.kind != "file" or content.given is None:
             return None
@@ -273,9 +276,10 @@ class LocalTree(FileTree[LocalEntry, GridEntry]):
         )
 
     async def finish(self, *, has_failures: bool) -> None:
-        """Remove abandoned part files, then set the folders' attributes, the innermost first.
+        """End a transfer: remove the temporary files of abandoned downloads, then set the folders'
+        attributes, the innermost first.
 
-        Part files stay after a failure, because the next run may resume them.
+        The temporary files stay after a failure, because the next run may resume those downloads.
         """
         if not has_failures:
             for path in self._part_files:

@@ -48,7 +48,9 @@ async def paired(
 
 
 def pair_of(folder: FolderPair, source: S | None, target: T | None) -> Pair[S, T]:
-    """Pair two entries, of which at least one is given."""
+    """Pair the source and target entries that have the same name in a synced folder. One of them
+    may be None.
+    """
     entry = source or target
     assert entry is not None
     source_info = None if source is None else source.entry_info
@@ -57,7 +59,9 @@ def pair_of(folder: FolderPair, source: S | None, target: T | None) -> Pair[S, T
 
 
 def as_stored(pair: Pair[S, T], file_system: FileSystem) -> Pair[S, T]:
-    """Round the source's time as the target's file system would."""
+    """Return the pair with the source's modification time rounded to the precision of the target's
+    file system.
+    """
     entry_info = pair.source_info
     if entry_info is None:
         return pair

@@ -96,7 +96,9 @@ async def sync_all(
 async def _backups(
     client: FileClient, folder: str | os.PathLike[str], target: str | os.PathLike[str]
 ) -> Backups[Any]:
-    """Return the backup folder, which must be on the same side as `target`."""
+    """Return the folder in which a sync saves the files that it overwrites or deletes. It must be
+    local if `target` is local, and in the grid otherwise.
+    """
     name, in_grid, to_grid = os.fspath(folder), _grid_path(folder), _grid_path(target)
     if to_grid is None and in_grid is None:
         return await client.runtime.threads.run(LocalBackups, client.runtime, name, Path(target))

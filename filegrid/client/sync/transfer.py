@@ -132,7 +132,8 @@ class Transfer(Generic[S, T]):
         return await self.fill(is_new=await self._target.make_root(root.entry_info))
 
     async def fill(self, *, is_new: bool = False) -> Synced:
-        """Transfer the source's entries into the target's root, which is left as it is.
+        """Transfer the source folder's contents into the existing target folder, without changing
+        that folder's own attributes.
 
         :param is_new: whether the target's root is known to be empty.
         """
@@ -149,7 +150,9 @@ class Transfer(Generic[S, T]):
         return self.done
 
     async def _pairs(self, folder: FolderPair) -> AsyncIterator[list[Pair[S, T]]]:
-        """Yield the entries of a folder on both sides, as the target would store them."""
+        """Yield lists of a folder's source and target entries, paired by name. Name case and time
+        precision follow the target's file system.
+        """
         file_system = self._target.file_system
         pages = paired(
             folder,
@@ -255,7 +258,9 @@ class Transfer(Generic[S, T]):
         return [entered[pair.name] for pair in pairs if pair.name in entered]
 
     async def _dispatch(self, pairs: Sequence[Pair[S, T]]) -> None:
-        """Send, keep or reject each file and link, based on its metadata or contents."""
+        """Decide for each source file or link whether to transfer it, keep the target's copy or
+        report a conflict, and do so. Contents are compared if the metadata does not decide.
+        """
         send, compare = [], []
         for pair in pairs:
             assert pair.source_info is not None
@@ -283,7 +288,9 @@ class Transfer(Generic[S, T]):
             await self._send(await self._changed(batch))
 
     async def _changed(self, pairs: Sequence[Pair[S, T]]) -> list[Pair[S, T]]:
-        """Compare contents, and return the pairs that differ and may be replaced."""
+        """Compare the contents of each source file and its target, and return the pairs that differ
+        and may be overwritten.
+        """
         changed = []
         for pair, is_same in zip(pairs, await self._target.compare(pairs), strict=True):
             if isinstance(is_same, GridError):
@@ -334,8 +341,8 @@ class Transfer(Generic[S, T]):
             self._report.ended()
 
     async def _prefetched(self, pairs: Sequence[Pair[S, T]]) -> Sequence[Pair[S, T]]:
-        """Return the pairs with their source entries prefetched in bulk, if all are in one
-        folder.
+        """Return the source and target pairs after fetching in bulk what is needed to read their
+        source files. Pairs from several folders are returned unchanged.
         """
         if not pairs or any(pair.folder is not pairs[0].folder for pair in pairs):
             return pairs
@@ -355,7 +362,9 @@ class Transfer(Generic[S, T]):
             self._report.noted(f"{verb} {location} with an older file; --update skips newer files")
 
     async def _backed_up(self, pairs: Sequence[Pair[S, T]]) -> Sequence[Pair[S, T]]:
-        """Back up the targets of `pairs`, and return the pairs that are now safe to replace."""
+        """Save the target files that are about to be overwritten in the backup folder, if there is
+        one. Return the source and target pairs that are now safe to overwrite.
+        """
         if self._target.backups is None:
             return pairs
         saved: set[str] = set()
@@ -437,7 +446,8 @@ class Transfer(Generic[S, T]):
             await self._send(unblocked)
 
     async def _within_max_delete(self, pairs: list[Pair[S, T]]) -> list[Pair[S, T]]:
-        """Return the pairs that may be deleted, and report the others as one failure.
+        """Return the target entries that may be deleted within the `--max-delete` limit, and report
+        the others as one failure.
 
         A folder counts with everything in it, and is deleted whole or not at all.
         """

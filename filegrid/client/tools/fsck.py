@@ -137,7 +137,7 @@ class Finding:
 
 @dataclass(slots=True)
 class Summary:
-    """The totals of a check."""
+    """The numbers of files, chunks, replicas and problems that one fsck run has counted."""
 
     files: int = 0
     chunks: int = 0
@@ -274,7 +274,9 @@ class Fsck:
         )
 
     async def _gather(self, stat: Stat, reading: Window) -> None:
-        """Add a file's chunks to groups, and start verifying each group that is full."""
+        """Queue a file's chunks for verification in batches, and start verifying each batch that is
+        full.
+        """
         self.summary.files += 1
         known: set[ChunkId] = set()
         for _ in range(MAX_VERSIONS):
@@ -390,7 +392,9 @@ async def inspect(
 
 
 async def stored_manifest(client: GridClient, stat: Stat) -> Manifest:
-    """Return a file's manifest, first waiting briefly for any inline data to be flushed."""
+    """Return a file's manifest (its chunks and their locations). If the heads still hold its data
+    inline, first wait briefly for that to be flushed to chunk servers.
+    """
     session = client.context.session
     manifest = Manifest(session, stat, takes_data=True)
     last = stat.chunk_count - 1
@@ -425,7 +429,9 @@ async def inspect_file(
 async def _ask(
     client: GridClient, address: str, chunks: Sequence[LocatedChunk], verify: bool
 ) -> Sequence[chunk_pb2.Inspected]:
-    """Inspect chunks on one server. Return an empty result if the server is unavailable."""
+    """Ask one chunk server for the state of its replicas of `chunks`. Return an empty result if the
+    server is unavailable.
+    """
     tickets = [placed.ticket for placed in chunks]
     request = chunk_pb2.InspectChunks(
         chunk_ids=[placed.chunk.id for placed in chunks],
@@ -477,7 +483,11 @@ def _checked(
 
 
 def _worst_problem(replicas: Sequence[ReplicaStatus], incomplete: bool) -> ChunkProblem | None:
-    """Return the worst problem that does not depend on the replica count, or None."""
+    """Classify a chunk as corrupt, missing or unknown from the states of its replicas. Return None
+    if a replica is good and none is corrupt, even if there are too few.
+
+    :param incomplete: whether some server has not yet reported its chunks to the leader.
+    """
     states = {one.state for one in replicas}
     if head_pb2.REPLICA_STATE_CORRUPT in states:
         return ChunkProblem.CORRUPT

@@ -37,7 +37,7 @@ class PlacementRule:
 
 @dataclass(frozen=True, slots=True)
 class Placement:
-    """The state that all allocators of a client share.
+    """The state that all of a client's uploads share when they choose chunk servers for new chunks.
 
     :ivar unwritable: servers that recently failed a write.
     :ivar routes: the known pairs of servers that cannot reach each other.
@@ -50,7 +50,7 @@ class Placement:
 
 
 class Allocator:
-    """The source of placements for the chunks of one upload.
+    """Asks the leader which chunk servers should store each chunk of one upload.
 
     :param replication: the number of replicas of each chunk; 0 follows the folder's policy.
     :param spread: the failure domain to spread over; None follows the folder's policy.
@@ -106,7 +106,8 @@ class Allocator:
     async def find(
         self, count: int, length: int, path: str = ""
     ) -> tuple[list[Sequence[wire.Target]], PlacementRule]:
-        """Return placements for `count` chunks, and the rule that they satisfy.
+        """Ask the leader for a list of chunk servers for each of `count` chunks of `length` bytes.
+        Return the lists, and the replication and failure-domain rule that they satisfy.
 
         :param path: the file whose policy applies, if the allocator serves several files.
         :raises NoSpace, Unavailable: if too few servers have space or are live.

@@ -1,9 +1,10 @@
 """Decide how much of the existing file an append reuses.
 
 Full chunks are reused unchanged. As much of the last chunk as is worthwhile is kept, and the new
-data becomes an extent after it, so appending five bytes to 60 MB writes a block or two. An append
-also rewrites trailing extents of similar size as one. The number of extents therefore grows
-logarithmically with the chunk's length, without separate compaction.
+data follows it as an extent (a separately stored byte range of the chunk), so appending five bytes
+to 60 MB writes a block or two. An append also rewrites trailing extents of similar size as one. The
+number of extents therefore grows logarithmically with the chunk's length, without separate
+compaction.
 """
 
 from __future__ import annotations
@@ -41,13 +42,13 @@ file, each edit in the middle rewrites the last chunk, whose own header then ser
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AppendBase:
-    """The part of an existing version that an append reuses.
+    """The data of an existing file version that an append reuses without uploading it again.
 
     :ivar digests: the digests of the chunks that are reused whole.
     :ivar last_id: the id of the last stored chunk among them.
     :ivar kept_bytes: the bytes reused from the following chunk; 0 if it is rewritten.
     :ivar blocks: the block digests of those bytes.
-    :ivar before: the extents that hold those bytes.
+    :ivar before: the extents (separately stored byte ranges of the chunk) that hold those bytes.
     :ivar kept_ids: the ids of the reused chunks, if they cannot be derived from `last_id`.
     """
 
@@ -63,35 +64,49 @@ class AppendBase:
 
     @property
     def kept_chunks(self) -> int:
-        """The number of chunks that are reused whole."""
+        """The number of the file's existing chunks that the append reuses whole."""
         return len(self.digests)
 
     def place(self, number: int) -> int:
-        """Return the index in the file of the new chunk with this number."""
+        """Return the index within the file of the append's `number`-th new chunk, counting from
+        0.
+        """
         return self.kept_chunks + number
 
     @property
     def size(self) -> int:
-        """The total number of reused bytes."""
+        """The number of bytes of the existing file that the append reuses."""
         return len(self.digests) * self.chunk_bytes + self.kept_bytes
 
     def record_in(self, origin: ChunkOrigin) -> None:
-        """Record the reused chunks in the header that all new chunks share."""
+        """Record which existing chunks the append reuses in `origin`, the header of its new chunks.
+
+        Recovery reads these headers to rebuild the file if the metadata is lost.
+        """
         if self.digests:
             origin.inherited_chunk_id, origin.inherited_chunks = self.last_id, len(self.digests)
         origin.kept.extend(self.kept_ids)
 
     def describe(self, added: ChunkHasher) -> ChunkOrigin:
-        """Return the chunk header fields for the extent that holds the appended data."""
+        """Return the header fields for appended data that extends the file's partly filled last
+        chunk.
+
+        They give the data's offset in that chunk, the stored pieces before it, and the chunk's new
+        length and digest.
+
+        :param added: the length and block digests of the appended data.
+        """
         digest = digest_over([self.blocks, added.digests])
         whole = ChunkRef(length=self.kept_bytes + added.length, digest=digest)
         return ChunkOrigin(start=self.kept_bytes, whole=whole, before=self.before)
 
     def continue_in(self, request: Publish, chunks: list[Chunk], whole: Digest) -> list[Digest]:
-        """Record the reused data in `request`, and return the digests of the new version's chunks.
+        """Record in a publish request which existing data the append reuses, and return the digests
+        of all chunks of the new file version.
 
-        :param chunks: the new chunks. The first is removed from the list if it is an extent.
-        :param whole: the digest of the chunk that the extent completes.
+        :param chunks: the newly written chunks. If the first only extends the file's old last
+            chunk, it is moved from this list into `request`.
+        :param whole: the digest of that old last chunk together with its extension.
         """
         request.inherited_chunks = len(self.digests)
         request.continues = self.takes_parts
@@ -107,9 +122,10 @@ class AppendBase:
 
 
 async def plan_append(context: ClientContext, content: Content, *, takes_parts: bool) -> AppendBase:
-    """Choose how much of `content` an append reuses.
+    """Choose how much of the existing file `content` an append reuses without uploading it again.
 
-    :param takes_parts: whether extents are allowed; if not, the last chunk is rewritten.
+    :param takes_parts: whether a chunk may be stored as several extents (byte ranges). If not, a
+        partly filled last chunk is rewritten.
     """
     stat = content.stat
     whole, length = divmod(stat.size, stat.chunk_bytes)
@@ -146,16 +162,19 @@ async def plan_append(context: ClientContext, content: Content, *, takes_parts: 
 
 
 def has_rewritten_chunks(ids: Sequence[bytes]) -> bool:
-    """Return whether a chunk is newer than its successor, judging by their increasing ids.
+    """Return whether a file's chunk ids, which increase over time, show that a chunk was rewritten
+    after the one that follows it.
 
-    If so, following the last chunk back to its writer would find outdated chunks.
+    If so, new chunk headers must list the ids: recovery that inferred them from the last chunk
+    would find outdated chunks. The result is False for more than `MAX_LISTED_IDS` ids.
     """
     return len(ids) <= MAX_LISTED_IDS and any(one > other for one, other in pairwise(ids))
 
 
 def bytes_to_keep(starts: Sequence[int], length: int, chunk_bytes: int) -> int:
-    """Return how many bytes to reuse of a chunk of `length` bytes with extents at `starts`.
+    """Return how many leading bytes of a file's last chunk an append keeps instead of rewriting.
 
+    The chunk has `length` bytes, stored as extents (separate byte ranges) that begin at `starts`.
     The result is a whole number of blocks. An extent that is at most half as long as its
     predecessor is kept; any other is rewritten together with the predecessor.
     """
@@ -180,7 +199,9 @@ def _min_kept_bytes(chunk_bytes: int) -> int:
 async def _block_digests(
     context: ClientContext, content: Content, index: int, part: LocatedChunk, end: int
 ) -> bytes:
-    """Return an extent's block digests up to `end`, a block-aligned offset in the file's chunk."""
+    """Return the block digests of `part`, a separately stored byte range of the file's chunk
+    `index`, up to the block-aligned offset `end` in that chunk.
+    """
     first = max(0, part.start)
     verifier = context.digests.get(part.chunk.id)
     if verifier is None:  # reading one block fetches all digests, unless the extent is small

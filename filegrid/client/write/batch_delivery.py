@@ -1,4 +1,6 @@
-"""Send one batch to several servers at once, and track which stored it, failed or are late."""
+"""Send a batch of small chunks to several chunk servers at once, and track which stored it, failed
+or are late.
+"""
 
 from __future__ import annotations
 
@@ -28,7 +30,8 @@ Outcome: TypeAlias = Mapping[ChunkId, GridError] | GridError
 
 
 class BatchDelivery(ReplyCollector[str, Mapping[ChunkId, GridError], None]):
-    """The wait for a batch, which ends when all servers have replied or the rest are late.
+    """Collects the chunk servers' replies to one batched write of small chunks, until all have
+    replied or the rest are much slower than the others (late).
 
     A late server counts as failed (R16). The sender decides whether the remaining replicas suffice.
 

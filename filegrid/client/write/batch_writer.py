@@ -1,4 +1,6 @@
-"""Write many files: small ones are read in groups, and inline ones share their requests."""
+"""Write many files. Small local files are read in groups, and those small enough to be stored with
+their metadata (inline) share requests to the heads.
+"""
 
 from __future__ import annotations
 
@@ -80,8 +82,10 @@ class BatchWriter:
         self._requests = DeferredSemaphore(REQUESTS_IN_FLIGHT)
 
     async def write(self, files: Sequence[NewFile], window: Window, done: _Done) -> None:
-        """Write the inline files, and start the others in `window`. Calls may overlap.
+        """Write the files that are small enough to be stored with their metadata (inline), and
+        start uploading the others. Calls may overlap.
 
+        :param window: runs those other uploads and limits their concurrency.
         :param done: called once for each file, with its new state or its error.
         :raises Unavailable: from this call or from `window`, if the grid cannot be reached.
         """
@@ -114,7 +118,9 @@ class BatchWriter:
         return [outcomes[path] for _, path in files]
 
     async def _load(self, group: Sequence[NewFile]) -> list[NewFile | GridError]:
-        """Replace each small local source with its content and attributes, or with its error."""
+        """Read the small local files of `group` into memory. Return the group with each of them
+        replaced by its content and attributes, or by its read error.
+        """
         loaded: list[NewFile | GridError] = [*group]
         local = {at: one.source for at, one in enumerate(group) if isinstance(one.source, Path)}
         if not local or (len(group) == 1 and group[0].size > MAX_SMALL_FILE_BYTES):

@@ -72,7 +72,8 @@ class WriteBatcher:
     async def sender(
         self, session: OpenedSession, replication: int, origin: wire.ChunkOrigin, data: Bytes
     ) -> Callable[[], Awaitable[Attempt]]:
-        """Return a function that makes one attempt to store the chunk, in the next batch.
+        """Return a function that queues this small chunk for the next batched write and returns the
+        result. Each call is one attempt.
 
         :param replication: 0 to follow the policy of the chunk's folder.
         :raises NoSpace: if no server has space for the chunk.
@@ -99,9 +100,11 @@ class WriteBatcher:
     async def _rule(
         self, session: OpenedSession, replication: int, path: str, length: int
     ) -> PlacementRule:
-        """Return the placement rule of a file's folder, asking the leader if it is not cached.
+        """Return the replication and failure-domain rule of a file's folder, asking the leader if
+        it is not cached.
 
-        The placements in the leader's reply are given to the write queue for that rule.
+        The leader's reply also names chunk servers to write to, which are kept for the next batches
+        under that rule.
         """
         key = (session.id, replication, path.rpartition("/")[0])
         folder = self._folders.get(key)
@@ -134,7 +137,7 @@ class WriteBatcher:
         return lane
 
     async def close(self) -> None:
-        """Fail the pending writes."""
+        """Stop batching, and fail the small-chunk writes that are still pending."""
         self._closed = True
         for lane in self._lanes.values():
             lane.write_batcher.close()
@@ -157,7 +160,7 @@ class _Folder:
 
 
 class _PendingChunk(PendingRequest[Attempt]):
-    """A chunk that waits for its batch."""
+    """A small chunk that is queued to be written to the chunk servers in a batch."""
 
     def __init__(self, origin: wire.ChunkOrigin, data: Bytes, digest: Digest) -> None:
         super().__init__()
@@ -171,7 +174,9 @@ def _count(waiting: Sequence[_PendingChunk]) -> int:
 
 
 class _Lane:
-    """The queue of small chunks that share a session and a placement rule."""
+    """A queue of small chunks that can be written in the same batch, because they have the same
+    client session, replication and failure-domain rule.
+    """
 
     def __init__(
         self,
@@ -194,11 +199,15 @@ class _Lane:
         )
 
     def place(self, placements: Sequence[Sequence[head_pb2.Target]]) -> None:
-        """Replace the prefetched placements."""
+        """Replace the lists of chunk servers, fetched in advance from the leader, that the next
+        batches are written to.
+        """
         self._placements, self._placed_at = deque(placements), self._clock.seconds()
 
     async def _try(self, small_batch: Sequence[_PendingChunk]) -> None:
-        """Make one attempt to store a batch, giving each chunk a new id (R15)."""
+        """Make one attempt to write a batch of small chunks to its chunk servers. Each attempt uses
+        new chunk ids, because an id is never reused (R15).
+        """
         try:
             targets = await self._targets(small_batch)
         except NotPermitted as error:  # the refusal applies only to the first chunk's folder
@@ -262,7 +271,9 @@ class _Lane:
         return await store_batch(self._pool, address, request, body, self._silence_seconds)
 
     async def _wait_for(self, server: str, answer: Deferred[Mapping[ChunkId, GridError]]) -> None:
-        """Wait for a late server in the background, and report it to the leader if it fails."""
+        """Wait in the background for a slow chunk server's reply to a batched write, and report the
+        server to the leader if the write fails.
+        """
         try:
             await answer
         except GridError as error:

@@ -38,9 +38,11 @@ class ChunkWriter:
     async def store(self, place: ChunkOrigin, payload: Payload) -> Chunk:
         """Write a chunk and return once it is durable on enough servers (R16).
 
-        Each attempt takes a placement and a new chunk id (R15).
+        Each attempt gets its own list of chunk servers and a new chunk id, because an id is never
+        reused (R15).
 
-        :param place: the header fields of this chunk alone.
+        :param place: the header fields that are specific to this chunk, such as its index in the
+            file.
         :raises Unavailable: if no attempt succeeded within the timeout.
         :raises NoSpace: if no server has space for the chunk.
         :raises SourceChanged: if the local file changed.
@@ -86,9 +88,9 @@ class _Retries:
             self._retry_budget.renew()
 
     async def pause(self, error: GridError) -> None:
-        """Wait before the next attempt.
+        """Wait before the next attempt to write the chunk.
 
-        :raises GridError: `error`, once the budget is spent.
+        :raises GridError: `error`, once the time or attempts allowed for retries are used up.
         """
         if isinstance(error, TicketRefused):  # the next placement brings a new ticket
             self._refused_tickets += 1

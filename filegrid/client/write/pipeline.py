@@ -47,7 +47,7 @@ class Pipeline:
         self._is_direct = False  # forwarding failed once, so send to each server separately
 
     async def send(self) -> Attempt:
-        """Make one attempt with the next placement.
+        """Make one attempt to write the chunk, to the next list of chunk servers from the leader.
 
         :raises GridError: if there is no placement, or the payload cannot be read.
         """

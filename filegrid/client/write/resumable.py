@@ -104,13 +104,17 @@ class _ResumableUpload:
         )
 
     async def give_up(self) -> bool:
-        """Remove the checkpoint, and return whether there was one."""
+        """Remove the hidden file that holds this upload's progress, and return whether there was
+        one.
+        """
         if self._version:
             await self._client.remove(self._part, now=True)
         return bool(self._version)
 
     async def _try_resume(self, content: Content) -> bool:
-        """Adopt an earlier checkpoint if it is a prefix of the file, and return whether it is."""
+        """Resume from `content`, the partial file of an interrupted upload, if its data is a prefix
+        of the local file. Return whether it is.
+        """
         base = await plan_append(self._context, content, takes_parts=True)
         size, runtime = content.stat.size, self._context.runtime
         if size == self._source.size:  # only the rename is missing
@@ -124,7 +128,9 @@ class _ResumableUpload:
         return is_same_file
 
     async def _send(self) -> Stat:
-        """Send the remaining data. Publish to the part file if it exists, or else to the target."""
+        """Upload the rest of the local file. Publish it to the hidden file that holds the upload's
+        progress if there is one, or else directly to the target path.
+        """
         writer, source = self._writer, self._source
         upload = Upload(
             self._context,
@@ -163,7 +169,9 @@ class _ResumableUpload:
             raise
 
     async def _save(self, upload: Upload) -> bool:
-        """Publish a checkpoint, and return whether it added any chunks."""
+        """Publish the chunks stored so far to a hidden file, from which an interrupted upload can
+        resume. Return whether any chunks were added.
+        """
         if not upload.has_more_to_save or not self._may_save:
             return False
         if not self._version:
@@ -173,10 +181,10 @@ class _ResumableUpload:
         return self._may_save
 
     async def _can_checkpoint(self) -> bool:
-        """Return whether the client may append to and rename a file; `add` permission is not
-        enough.
+        """Return whether the client may save the upload's progress in a hidden file, which it must
+        append to and rename. Permission only to add files is not enough.
 
-        Checkpoints of earlier states of the source are removed.
+        Such files that were left by uploads of earlier versions of the local file are removed.
         """
         if not await heads_support(self._context.session, Level.RIGHTS):
             return False

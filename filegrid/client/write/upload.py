@@ -96,7 +96,9 @@ class Upload:
 
     @property
     def next_bytes(self) -> int:
-        """The maximum length of the next chunk."""
+        """The maximum length of the upload's next chunk: the bytes left until the file's next chunk
+        boundary.
+        """
         return self.chunk_bytes - self.size % self.chunk_bytes
 
     def expect(self, chunks: int) -> None:
@@ -125,7 +127,9 @@ class Upload:
             raise
 
     def _is_inline(self, payload: Payload) -> bool:
-        """Return whether the payload is the whole file and can be sent as inline data."""
+        """Return whether the payload is the whole file and can be sent to the heads with its
+        metadata (inline) instead of to chunk servers.
+        """
         is_all = self._chunk_count == 1 and payload.length == self.size
         now = self._context.runtime.clock.seconds()
         return (
@@ -155,7 +159,9 @@ class Upload:
 
     @property
     def has_more_to_save(self) -> bool:
-        """Whether a new checkpoint would contain more chunks than the last one."""
+        """Whether the next chunk after this upload's last checkpoint (a published prefix, from
+        which it can resume) is durable, so that a new checkpoint would add to it.
+        """
         return len(self._chunks) > self._saved_chunks and bool(self._chunks[self._saved_chunks])
 
     async def save(self, path: str, base_version: int) -> Stat:
@@ -246,7 +252,9 @@ class Upload:
     async def _write(
         self, request: values_pb2.Publish, chunks: list[Chunk]
     ) -> tuple[Stat, list[Digest]]:
-        """Publish these chunks after the reused ones, and return the Stat and all chunk digests."""
+        """Publish a file version that consists of any chunks kept from the previous version,
+        followed by `chunks`. Return its Stat and the digests of all its chunks.
+        """
         digests = [chunk.digest for chunk in chunks]
         base = self._saved or self._base
         if base is not None:
@@ -263,7 +271,9 @@ class Upload:
         return Stat.from_wire(node), digests
 
     async def _publish_inline(self, request: values_pb2.Publish, payload: Payload) -> Stat | None:
-        """Publish the file inline, or return None if the heads decline the data."""
+        """Publish a small file by sending its data to the heads with its metadata (inline). Return
+        None if the heads decline the data.
+        """
         inline = values_pb2.Publish()
         inline.CopyFrom(request)
         inline.continues = self._base is not None and self._base.takes_parts
@@ -319,7 +329,7 @@ class Upload:
             self.release_payload(payload)
 
     def release_payload(self, payload: Payload) -> None:
-        """Release a payload, in a thread if it is backed by a file.
+        """Free the memory or file that holds a chunk's data, using a thread for a file.
 
         Closing a temporary file waits for its pending disk writes, which can take tenths of a
         second.
