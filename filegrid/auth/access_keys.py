@@ -61,7 +61,9 @@ def signing_key(secret_key: str, date: str, region: str, service: str) -> bytes:
 
 
 def encode_holder(holder: Identity) -> str:
-    """Encode a certificate holder as the string that a gateway sends instead of an access key."""
+    """Encode a user who authenticated with a certificate as ``NAME@VALID_FROM``. A gateway sends
+    this string instead of an access key to say on whose behalf it acts.
+    """
     return f"{holder.name}@{holder.valid_from}"
 
 

@@ -64,14 +64,18 @@ class Revocations:
             )
 
     def watch(self, link: RevocableConnection) -> None:
-        """Close `link` if its peer is revoked, until :meth:`forget` is called."""
+        """Register an open connection, so that it is closed if its peer's certificate is revoked
+        later. :meth:`forget` unregisters it.
+        """
         self._links[link] = None
 
     def forget(self, link: RevocableConnection) -> None:
         self._links.pop(link, None)
 
     def newest(self, name: str) -> int | None:
-        """Return the validity start of the newest certificate seen for `name`, or None."""
+        """Return the latest "not before" time among the certificates that peers named `name` have
+        presented to this process, or None if none is remembered.
+        """
         return self._seen.peek(name)
 
     def take(self, revocations: Iterable[wire.Revocation]) -> None:

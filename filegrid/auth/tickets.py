@@ -65,9 +65,11 @@ def session_scope(chunk_id: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TicketKeyring:
-    """The period and secrets used to issue and verify tickets.
+    """The secrets that sign and verify chunk access tickets, and the counter by which tickets
+    expire.
 
-    :ivar newest: the number of the last secret.
+    :ivar period: the counter, which the leader increments every few minutes.
+    :ivar newest: the sequence number of the last secret.
     :ivar secrets: oldest first. If there are several, the last is not yet used for signing.
     """
 
@@ -76,7 +78,7 @@ class TicketKeyring:
     secrets: tuple[bytes, ...] = ()
 
     def __bool__(self) -> bool:
-        """Return whether there are any secrets."""
+        """Return whether the keyring has any secret with which to sign or verify access tickets."""
         return bool(self.secrets)
 
     @classmethod
@@ -99,9 +101,10 @@ class TicketKeyring:
 
     def check(self, ticket: bytes, what: bytes, name: str) -> int:
         """Verify that `ticket` gives the certificate holder `name` access to `what`, which is a
-        chunk id or a session's chunk id prefix.
+        chunk id or the id prefix of all chunks that one client session creates.
 
-        :returns: the ticket's period, which the caller now knows to have begun.
+        :returns: the value of the leader's expiry counter (the period) when the ticket was issued.
+            The caller may advance its own copy of the counter to it.
         :raises TicketRefused: if the ticket is missing, expired or invalid.
         :raises Unavailable: if it was signed with a secret that this server has not received yet.
         """

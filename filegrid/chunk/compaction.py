@@ -57,11 +57,18 @@ class Compaction:
 
     @property
     def end(self) -> int:
-        """The offset after which the file holds nothing that is still needed."""
+        """The offset at which the segment being compacted can be truncated without losing a record
+        that is still needed.
+        """
         return max(self._stays_until, self.left[-1].end if self.left else 0)
 
     def take(self, most_bytes: int, available_bytes: int) -> list[Entry]:
-        """Take the next records to move: at least one, but only as many as fit the free space."""
+        """Take the next live records to move, starting from the end of the segment.
+
+        :param most_bytes: the size limit of this compaction step, which only the first record may
+            exceed.
+        :param available_bytes: the free disk space, which is never exceeded.
+        """
         taken: list[Entry] = []
         size = 0
         while self.left:
@@ -72,7 +79,9 @@ class Compaction:
         return taken
 
     def keep(self, damaged: Iterable[Entry]) -> None:
-        """Leave damaged records in place so that they can be quarantined."""
+        """Prevent compaction from truncating these damaged records, so that they can be
+        quarantined.
+        """
         self._stays_until = max([self._stays_until, *(entry.end for entry in damaged)])
 
 

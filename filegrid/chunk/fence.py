@@ -1,5 +1,6 @@
-"""The fence: the highest leader epoch, with its lineage, from which this chunk server has accepted
-an order such as a copy or a deletion. Orders from earlier leaders are rejected (R13).
+"""The fence: the highest leader epoch from which this chunk server has accepted an order such as a
+copy or a deletion. Orders from earlier leaders are rejected (R13). Leaders are compared first by
+lineage, a number that rises with each restore or rebuild of the metadata, and then by epoch.
 
 The file has this big-endian layout:
 
@@ -54,7 +55,8 @@ class Fence:
         self.highest = self._stored
 
     def load(self) -> None:
-        """Load the stored fence. A missing file means that no order was ever accepted.
+        """Load the highest accepted leader epoch from the fence file. A missing file means that
+        this server has never accepted an order from a leader.
 
         :raises IntegrityError: if the file is damaged.
         :raises UnsupportedVersion: if a newer release wrote the file.

@@ -101,7 +101,9 @@ class HeadLinks:
         ]
 
     def learn(self, addresses: Iterable[str]) -> None:
-        """Also join heads that were added after this server was configured."""
+        """Connect to and register with the heads at `addresses` too, which may have been added
+        after this chunk server was configured.
+        """
         self._diallers.learn(map(Address.parse, addresses))
 
     def set_leader(self, link: Link) -> None:
@@ -115,9 +117,10 @@ class HeadLinks:
             self._reporters[link].reschedule()
 
     def flush_changes(self, link: Link) -> bool:
-        """Send pending change reports ahead of any later message on this link.
+        """Send the pending reports of added and removed chunks to the head on `link`, ahead of any
+        later message.
 
-        Return False if this server has not joined that head yet.
+        Return False if this server has not registered with that head yet.
         """
         reporter = self._reporters.get(link)
         if reporter is None or not reporter.joined:
@@ -223,7 +226,9 @@ class _ChangeReporter:
         self._schedule_send()
 
     def flush_changes(self) -> None:
-        """Send all pending changes synchronously."""
+        """Send all pending reports of added and removed chunks to the head now, without waiting for
+        the batching timer.
+        """
         self._cancel_timer()
         while self._pending:
             self._link.tell(self._next_message())
@@ -250,7 +255,8 @@ class _ChangeReporter:
         self._schedule_send()
 
     def _next_message(self) -> wire.Changes:
-        """Take pending changes for one message, stopping before any chunk that it already lists.
+        """Merge pending chunk additions and removals into one report for the head, stopping before
+        any chunk that the report already lists.
 
         A message does not order additions and removals, so a chunk may appear in it only once.
         """

@@ -44,7 +44,9 @@ class Inventory:
         return [self._chunks[chunk_id] for chunk_id in ids], start + limit < len(self._order)
 
     def listen(self, listener: Callable[[wire.Changes], None]) -> Callable[[], None]:
-        """Subscribe to changes. Return a function that unsubscribes."""
+        """Call `listener` whenever chunks are added to or removed from the inventory, or the number
+        of lost disks changes. Return a function that unsubscribes.
+        """
         self._listeners.append(listener)
         return lambda: self._listeners.remove(listener)
 

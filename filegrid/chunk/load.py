@@ -59,7 +59,9 @@ class Meter:
 
     @property
     def serves_clients(self) -> bool:
-        """Whether a client is being served, or was served a moment ago."""
+        """Whether this chunk server is handling a client request, or did so recently.
+        Re-replication is throttled further while it is true.
+        """
         return self._clients > 0 or self._clock.seconds() < self._clients_until
 
     @contextmanager

@@ -40,14 +40,17 @@ class OpenFiles:
         return len(self._readers)
 
     def get(self, chunk_id: ChunkId) -> ChunkReader | None:
-        """Return the cached reader, if any. It is valid only until the next await."""
+        """Return the chunk's cached open reader, or None. The cache may close it at the next
+        await.
+        """
         reader = self._readers.get(chunk_id)
         if reader is not None:
             self._unread.discard(chunk_id)
         return reader
 
     def keep(self, reader: ChunkReader) -> None:
-        """Take ownership of a reader, and cache or close it.
+        """Take ownership of an open chunk reader: cache it if its replica is still in the
+        inventory, and otherwise close it.
 
         It replaces any older reader, which cannot read a chunk that compaction has moved.
         """

@@ -77,11 +77,14 @@ class ChunkReader:
 
     @property
     def shares_file(self) -> bool:
-        """Whether the chunk shares its file with other chunks."""
+        """Whether the chunk is stored in a segment, a file that many small chunks share."""
         return self._reopen is not None
 
     def lend(self, lending: Lending) -> wire.Lent:
-        """Hand the file descriptor over to another process on this machine."""
+        """Offer the chunk's open file descriptor to another process on this machine. Return the
+        socket and token with which to collect it, and the file offsets of the data and block
+        digests.
+        """
         where, token = lending.lend(self._file)
         return wire.Lent(
             socket=where,

@@ -48,7 +48,8 @@ async def begin(
     origin: wire.ChunkOrigin,
     most_bytes: int,
 ) -> Writer:
-    """Call :meth:`Volumes.begin` in a worker thread.
+    """Reserve disk space for a new chunk and return its writer, by calling :meth:`Volumes.begin` in
+    a worker thread.
 
     If the caller has cancelled by the time the writer is ready, for example because the disk hung,
     the writer is discarded. Otherwise it would hold its space and block the chunk id forever.
@@ -143,7 +144,9 @@ class ChunkReceiver:
     # Called by the request handler.
 
     def finish(self, digest: Digest) -> None:
-        """Mark the data as complete, for a source that signals the end outside the data stream."""
+        """Record that all of the chunk's data has arrived and must match `digest`. Use this if the
+        sender signals the end with its response instead of a final data frame.
+        """
         self._complete, self._digest = True, digest
         self._data_arrived.give()
 
@@ -192,7 +195,9 @@ class ChunkReceiver:
         return chunk
 
     def close(self) -> None:
-        """Resume the source. The link drops any remaining data of this transfer."""
+        """Stop receiving the chunk, and resume reading from the sender's connection if backpressure
+        paused it. Any remaining data of this transfer is dropped.
+        """
         for call in (self._watch, self._resume_timer):
             if call is not None and call.active():
                 call.cancel()
@@ -251,7 +256,9 @@ class Forwarder:
         self._flush: IDelayedCall | None = None
 
     def start(self, brake: Brake) -> None:
-        """Apply the next server's backpressure to the source from now on."""
+        """Start propagating backpressure: use `brake` to pause the upstream sender whenever the
+        next server in the write pipeline falls behind.
+        """
         self._brake = brake
         self._lever = BrakeHandle(brake)
         self._link.set_producer(self._lever)

@@ -142,7 +142,9 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Record:
-    """A decoded record whose data has not been verified."""
+    """A small chunk's record in a segment file, with its header decoded but its data not yet
+    verified.
+    """
 
     entry: Entry
     header: wire.ChunkHeader
@@ -171,7 +173,8 @@ def encode_header(key: bytes) -> bytes:
 
 
 def decode_header(data: bytes, subject: str) -> bytes | None:
-    """Return the segment's key, or None if the header is damaged or torn.
+    """Decode a segment file's header and return its key, the random salt of its record checksums.
+    Return None if the header is damaged or torn.
 
     :raises UnsupportedVersion: if a newer release wrote the segment (R24).
     """
@@ -192,7 +195,12 @@ def decode_header(data: bytes, subject: str) -> bytes | None:
 
 
 def encode(key: bytes, content: Content, offset: int, group: int) -> tuple[Entry, list[Bytes]]:
-    """Encode a record for `offset`. Return its entry and the buffers to write there."""
+    """Encode a small chunk as a record at `offset` in a segment file. Return its index entry and
+    the buffers to write there.
+
+    :param key: the segment's checksum salt.
+    :param group: the number of the group commit that writes the record.
+    """
     description, length = content.description, content.chunk.length
     prefix = _PREFIX.pack(_RECORD_MAGIC, len(description), length, group)
     front = prefix + _checksum(key, _OFFSET.pack(offset), prefix, description) + description
@@ -238,7 +246,9 @@ def next_record(key: bytes, file: Source, offset: int, size: int) -> Record | No
 
 
 def encode_index(key: bytes, entries: Iterable[Entry], offset: int) -> bytes:
-    """Encode the index and the trailer, to be written at `offset`."""
+    """Encode the end of a full segment file, to be written at `offset`: the index of its records,
+    and the trailer that points to the index.
+    """
     body = b"".join(
         _ENTRY.pack(one.chunk.id, one.chunk.digest, one.chunk.length, one.record_at, one.bytes_at)
         for one in entries
@@ -252,7 +262,9 @@ def encode_index(key: bytes, entries: Iterable[Entry], offset: int) -> bytes:
 
 
 def decode_index(key: bytes, file: Source, size: int) -> list[Entry] | None:
-    """Return the entries of a full segment, or None if it has no valid index."""
+    """Read the index at the end of a full segment file, and return the location of each record.
+    Return None if there is no valid index.
+    """
     trailer = read(file, TRAILER_BYTES, max(HEADER_BYTES, size - TRAILER_BYTES))
     if len(trailer) != TRAILER_BYTES:
         return None

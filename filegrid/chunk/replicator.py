@@ -274,7 +274,9 @@ def _add(writer: Writer, data: Bytes) -> None:
 
 
 def _groups(copies: Iterable[wire.ChunkCopy], small_bytes: int) -> Iterator[list[wire.ChunkCopy]]:
-    """Batch small chunks by first source, within the batch limits. Yield other chunks singly."""
+    """Group copy orders so that small chunks with the same preferred source server form batches,
+    limited in bytes and count. Yield each other chunk as a group of one.
+    """
     small: dict[str, list[wire.ChunkCopy]] = {}
     sizes: dict[str, int] = {}
     for copy in copies:

@@ -59,8 +59,10 @@ _log = Logger()
 
 
 def scrub_rate(*, cost_bytes: float, deadline_seconds: float, waited_seconds: float) -> float:
-    """Return the scrub rate in bytes per second for a total of `cost_bytes`.
+    """Return the read rate, in bytes per second, that scrubs every replica within
+    `deadline_seconds`. It rises, up to a limit, as the oldest replica nears the deadline.
 
+    :param cost_bytes: the total size of all replicas, plus a fixed seek cost for each.
     :param waited_seconds: how long the oldest replica has waited for verification.
     """
     usual = cost_bytes / (PASS_FRACTION * deadline_seconds)
@@ -204,7 +206,7 @@ class Scrub:
         await self._flush()
 
     async def _flush(self) -> None:
-        """Write pending inventory changes to the database."""
+        """Write the buffered additions and removals of replicas to the database of scrub times."""
         if self._arrived:
             arrived, self._arrived = self._arrived, {}
             try:

@@ -80,7 +80,9 @@ class Verifications:
         (self._never,) = database.execute(_NEVER).fetchone()
 
     def begin(self, chunk_ids: Iterable[ChunkId], now_ms: int) -> None:
-        """Make the table list exactly these replicas. New ones start as unverified."""
+        """Reconcile the table of verification times with `chunk_ids`, the replicas that this server
+        holds. Other rows are deleted, and new replicas start as unverified.
+        """
         with self._transaction():
             self._database.execute("CREATE TEMP TABLE here (chunk_id BLOB PRIMARY KEY)")
             rows = ((chunk_id,) for chunk_id in chunk_ids)
@@ -93,7 +95,9 @@ class Verifications:
         (self._never,) = self._database.execute(_NEVER).fetchone()
 
     def change(self, arrived: Iterable[bytes], gone: Iterable[bytes], now_ms: int) -> None:
-        """Record added and removed replicas. No replica may be in both lists."""
+        """Add the replicas in `arrived` to the scrub queue as unverified, and remove those in
+        `gone`. No replica may be in both lists.
+        """
         with self._transaction():
             for chunk_id in gone:
                 self._never -= self.last(chunk_id) == 0
@@ -111,11 +115,15 @@ class Verifications:
                 self._database.execute(_TRIED, (now_ms, chunk_id))
 
     def tried(self, chunk_id: bytes, now_ms: int) -> None:
-        """Move a replica to the back of the queue after a failure that does not imply damage."""
+        """Move a replica to the back of the scrub queue without marking it verified, after a read
+        failure that does not imply damage.
+        """
         self._database.execute(_TRIED, (now_ms, chunk_id))
 
     def next(self) -> DueReplica | None:
-        """Return the replica that has waited longest."""
+        """Return the replica that has waited longest to be scrubbed, or None if there are no
+        replicas.
+        """
         row = self._database.execute(_NEXT).fetchone()
         return None if row is None else DueReplica(chunk_id=ChunkId(row[0]), since_ms=row[1])
 

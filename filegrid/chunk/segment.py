@@ -23,12 +23,13 @@ _log = Logger()
 
 @dataclass(slots=True, kw_only=True, eq=False)
 class Segment:
-    """The in-memory state of a segment. Record data stays on disk.
+    """The in-memory state of a segment, an append-only file in which each small chunk is one
+    record. Record data stays on disk.
 
     :ivar end: the offset of the next record.
     :ivar live_bytes: the total size of live records.
     :ivar dead_bytes: the total size of removed records.
-    :ivar groups: the number of groups written.
+    :ivar groups: the number of group commits written.
     :ivar unread: whether the segment could not be read completely and reliably at startup. A later
         start may succeed, so the file is neither truncated nor removed.
     """
@@ -153,7 +154,9 @@ def cut(disk: Disk, segment: Segment, end: int) -> None:
 
 
 def remove(disk: Disk, segment: Segment) -> None:
-    """Delete the segment and its tombstones. The next start finds what a crash leaves behind."""
+    """Delete a segment file and its tombstone file. If a crash leaves either behind, the next start
+    finds it.
+    """
     for path in (segment.path, _removed_path(segment.path)):
         with suppress(FileNotFoundError):
             disk.remove(path)

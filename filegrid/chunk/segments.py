@@ -55,10 +55,11 @@ class _PendingWrite:
 
 
 class Segments:
-    """All segments of a data folder. The methods block and are thread-safe.
+    """The store for small chunks on one disk, which packs them into append-only files called
+    segments. The methods block and are thread-safe.
 
     :param folder: the folder that contains the segments.
-    :param random: the source of segment keys.
+    :param random: generates the checksum salt of each new segment.
     :param segment_bytes: the size at which a segment is full.
     """
 
@@ -342,7 +343,10 @@ class Segments:
         self._close_active(self._file)
 
     def _abandon(self, where: Segment, file: File) -> None:
-        """Close the segment after a failed write. The write is never retried in it (R16)."""
+        """Close the active segment after a failed append, truncating the partial write and deleting
+        the file if it is empty. Later writes go to a new segment, because data in a file whose
+        write or sync failed may not be durable (R16).
+        """
         with suppress(OSError):
             file.truncate(where.end)
         self._close_active(file)
@@ -420,12 +424,16 @@ class Segments:
         return [entry.chunk for entry in damaged]
 
     def _space_for_moving(self) -> int:
-        """Return half of the free space, since other servers may be compacting on the same disk."""
+        """Return how many bytes compaction may rewrite in one step: half of the free space, since
+        other servers may be compacting on the same disk.
+        """
         free = self._disk.space(self._folder)[1]
         return (free - record.HEADER_BYTES) // 2  # a new segment may be needed
 
     def _cut_all(self) -> None:
-        """Truncate dead records off the end of every segment, if there is no space to move any."""
+        """Truncate removed records off the end of every segment. This frees space when the disk is
+        too full for compaction to move any live record.
+        """
         with self._writing:
             if self._file is not None:
                 self._close_active(self._file)  # no appends while truncating
@@ -450,7 +458,9 @@ class Segments:
 
 
 def _is_readable(file: File) -> bool:
-    """Return whether the file is still readable. Open files stay broken after a disk returns."""
+    """Return whether an open segment file is still readable. A descriptor that was opened before
+    its disk disappeared stays broken after the disk returns.
+    """
     try:
         return bool(file.pread(1, 0))
     except OSError:

@@ -129,7 +129,8 @@ class ChunkServer:
         }
 
     async def start(self) -> None:
-        """Listen on the data plane and connect to the heads.
+        """Start listening for chunk reads and writes, connect to the heads, and start the
+        background tasks.
 
         :raises Unavailable: if the port is in use.
         """

@@ -45,13 +45,16 @@ class SmallWriter:
 
     @property
     def outstanding_bytes(self) -> int:
-        """The disk space that this chunk may still need."""
+        """The disk space to reserve for this unfinished chunk: its declared maximum size plus the
+        record overhead.
+        """
         return record_bytes(self._origin.ByteSize() + 128, self._most_bytes)
 
     def open(self) -> None:
-        """Check that the chunk's header fits in a record.
+        """Check, before any data is written, that the chunk's header fits in a segment record.
 
-        :raises InvalidRequest: if the origin is too long.
+        :raises InvalidRequest: if the chunk's origin (its file's path and other recovery metadata)
+            is too long.
         """
         try:
             self._describe(self._hasher.digest())
@@ -60,7 +63,7 @@ class SmallWriter:
             raise
 
     def write(self, pieces: Sequence[Bytes]) -> None:
-        """Append data.
+        """Append data to the chunk's in-memory buffer.
 
         :raises InvalidRequest: if the chunk would exceed its declared size.
         """
@@ -76,7 +79,7 @@ class SmallWriter:
             self.length += len(piece)
 
     def hash(self, piece: Bytes) -> None:
-        """Add data to the digest. This call does not block."""
+        """Add a piece of the chunk's data to its running digest. This call does not block."""
         self._hasher.update(piece)
 
     def seal(self, expected: Digest | None = None) -> Chunk:
@@ -126,10 +129,11 @@ Writer: TypeAlias = ChunkWriter | SmallWriter
 
 
 def whole_content(grid_id: str, chunk: Chunk, origin: wire.ChunkOrigin, data: Bytes) -> Content:
-    """Verify a complete small chunk and prepare it for a segment.
+    """Verify a complete small chunk against its digest, and return the header, data and block
+    digests to append to a segment file.
 
     :raises IntegrityError: if the data does not match the sender's digest.
-    :raises InvalidRequest: if the origin is too long.
+    :raises InvalidRequest: if `origin` (the file's path and other recovery metadata) is too long.
     """
     hasher = ChunkHasher()
     hasher.update(data)

@@ -50,8 +50,9 @@ class Store:
 
     :param folder: the node's data folder.
     :param reserve_bytes: the space to keep free on the file system.
-    :ivar small_bytes: chunks up to this size share segments of about `segment_bytes`.
-    :param rng: the source of segment keys.
+    :ivar small_bytes: chunks up to this size are packed into shared files (segments) of about
+        `segment_bytes`.
+    :param rng: generates the checksum salt of each new segment.
     """
 
     log = Logger()

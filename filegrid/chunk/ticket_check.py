@@ -64,7 +64,8 @@ class TicketChecker:
     # Ticket keys.
 
     def load(self) -> None:
-        """Load the stored keys. A missing file means that tickets were never required.
+        """Load the keys that verify clients' access tickets from disk. A missing file means that
+        tickets were never required.
 
         :raises IntegrityError: if the file is damaged.
         :raises UnsupportedVersion: if a newer release wrote the file.
@@ -93,7 +94,8 @@ class TicketChecker:
         return current != self._stored
 
     def store(self) -> None:
-        """Write the current keys to disk. This call blocks.
+        """Write the keys that verify clients' access tickets to disk, if they have changed. This
+        call blocks.
 
         :raises NoSpace: if the disk is full.
         :raises DiskFailed: if the write failed.

@@ -173,7 +173,9 @@ class Transfers:
     async def _keep(
         self, parts: Sequence[tuple[Chunk, wire.ChunkOrigin, memoryview]]
     ) -> list[GridError | None]:
-        """Store and register chunks. This must finish even if the client disconnects."""
+        """Write a batch of small chunks to disk, and add the stored ones to the inventory. This
+        must finish even if the client disconnects, so that no chunk on disk is unlisted.
+        """
         errors = await self._runtime.threads.run(self._store.store, parts)
         stored = [part[0] for part, error in zip(parts, errors, strict=True) if error is None]
         if stored:
@@ -183,9 +185,10 @@ class Transfers:
     async def _open_next(
         self, downstream: _Downstream, request: wire.WriteChunk, waited_for: float
     ) -> None:
-        """Start the same write on the next server. On failure, continue without the later ones.
+        """Start forwarding a chunk write to the next server in the write pipeline. If that fails,
+        record the error in `downstream`; the local write continues.
 
-        :param waited_for: the sender's timeout for this server, in seconds.
+        :param waited_for: how long the upstream sender waits for this server, in seconds.
         """
         if not request.next:
             return
@@ -212,7 +215,9 @@ class Transfers:
 
     @answers(READERS, wire.ReadChunk)
     async def read(self, caller: Caller, request: wire.ReadChunk) -> frame_pb2.Done:
-        """Send block digests and data unverified, because the reader verifies them (R21)."""
+        """Send the requested ranges of a chunk, and its block digests unless the request omits
+        them. This server does not verify the data, because the reader does so end to end (R21).
+        """
         self._tickets.check_reader(caller.peer, request.chunk_id, request.ticket)
         chunk = self._find(request.chunk_id)
         length = 0
@@ -344,7 +349,9 @@ class Transfers:
 
     @answers(READERS, wire.LendChunk)
     async def lend(self, caller: Caller, request: wire.LendChunk) -> wire.Lent:
-        """Pass a chunk's file descriptor to a reader on this machine, which verifies it (R21)."""
+        """Pass a chunk's file descriptor to a process on this machine, so that it can read the file
+        directly. The reader verifies the data against the chunk's digest (R21).
+        """
         self._tickets.check_reader(caller.peer, request.chunk_id, request.ticket)
         lending = self._runtime.lending
         if lending is None:
@@ -447,7 +454,9 @@ class Transfers:
 
 
 class _Downstream:
-    """The state of a write on the rest of the pipeline: in flight, failed or not needed."""
+    """The state of forwarding a chunk to the remaining servers of the write pipeline: in flight,
+    failed, or not needed because this server is the last.
+    """
 
     link: Link
     address: Address
@@ -502,7 +511,9 @@ class _Downstream:
 
 
 def _state(error: GridError | None) -> head_pb2.ReplicaState.ValueType:
-    """Map the result of reading a replica to a replica state."""
+    """Return the replica state for the error from reading a replica: good if there is none, and
+    otherwise corrupt, missing, or suspect for any other error.
+    """
     if error is None:
         return head_pb2.REPLICA_STATE_GOOD
     if isinstance(error, IntegrityError):

@@ -79,7 +79,8 @@ class Volume:
         self._write_error = blamed
 
     def attach(self) -> list[Chunk]:
-        """Attach or reattach the disk, and return its chunks.
+        """Open the disk's data folder, at startup or when a lost disk returns, and return the
+        chunks stored on it.
 
         :raises GridError: with a one-line reason, if the disk is unusable.
         """
@@ -98,7 +99,9 @@ class Volume:
         return chunks
 
     def blame(self, error: GridError) -> None:
-        """Record a write error or a full disk. Writes stop until a probe succeeds."""
+        """Record that a write to this disk failed or found it full. The disk reports no free space
+        until a test write succeeds.
+        """
         self._write_error = error
 
     def check(self) -> DiskHealth:
@@ -126,7 +129,9 @@ class Volume:
         )
 
     def _probe(self, length: int) -> GridError | None:
-        """Probe with a small write that reserves `length` bytes. Return the error, if any."""
+        """Test whether the disk accepts writes again, with a small write that reserves `length`
+        bytes. Return the error, if any.
+        """
         try:
             with grid_errors(self.path):
                 check_writable(self._disk, self.path, max(1, length))

@@ -53,7 +53,9 @@ class Volumes:
 
     @property
     def small_bytes(self) -> int:
-        """The largest chunk that can be stored in a batch."""
+        """The size limit of a small chunk, which is packed into a shared segment file and may be
+        written in a batch.
+        """
         return min(volume.store.small_bytes for volume in self)
 
     @property
@@ -214,7 +216,9 @@ class Volumes:
         return order
 
     def blame(self, chunk_id: ChunkId, error: Exception) -> None:
-        """Record a failed write against the chunk's disk, if the error is a disk error."""
+        """Mark the disk to which a chunk was being written as failing writes, if `error` is NoSpace
+        or DiskFailed.
+        """
         volume = self._begun.peek(chunk_id)
         if volume is not None and isinstance(error, (NoSpace, DiskFailed)):
             volume.blame(error)
@@ -258,7 +262,9 @@ class Volumes:
             self._store_for_removal(chunk_id).remove(chunk_id)
 
     def tidy(self) -> None:
-        """Remove duplicates that exist on two disks, and run :meth:`Store.tidy` on each disk."""
+        """Delete the surplus copy of each chunk that is on two of this server's disks, and retry
+        each disk's failed deletions and quarantines.
+        """
         for chunk_id in list(self._duplicates):
             for volume in self._duplicates.pop(chunk_id, ()):
                 if volume.last.condition is not Condition.LOST:  # else found again on return
@@ -289,7 +295,9 @@ class Volumes:
         return False, []
 
     def locate(self, chunks: Sequence[Chunk]) -> list[tuple[str, int] | GridError]:
-        """Return each chunk's file and offset, or an error. Paths on extra disks are absolute."""
+        """Return the path of the file that holds each chunk and the offset of its data, or an
+        error. Paths are relative to the data folder on the first disk, and absolute on the others.
+        """
         found: list[tuple[str, int] | GridError] = []
         for chunk in chunks:
             try:

@@ -65,13 +65,16 @@ class ChunkWriter:
 
     @property
     def outstanding_bytes(self) -> int:
-        """The disk space that this chunk may still need."""
+        """The disk space still to reserve for this unfinished chunk: its maximum file size minus
+        the bytes already written.
+        """
         return file_bytes(self._most_bytes) - self.length
 
     def open(self) -> None:
-        """Create the temporary file.
+        """Create the temporary file that holds the chunk until it is complete.
 
-        :raises InvalidRequest: if the origin is too long for the header.
+        :raises InvalidRequest: if the chunk's origin (its file's path and other recovery metadata)
+            is too long for the header.
         :raises DiskFailed: if the disk cannot be written.
         """
         try:
@@ -85,7 +88,7 @@ class ChunkWriter:
             raise
 
     def hash(self, piece: Bytes) -> None:
-        """Add data to the digest. This call does not block.
+        """Add a piece of the chunk's data to its running digest. This call does not block.
 
         Call it as the data arrives, while the data is still in the CPU cache. Hashing in a separate
         thread would pass the GIL back and forth for every block.
@@ -93,7 +96,7 @@ class ChunkWriter:
         self._hasher.update(piece)
 
     def write(self, pieces: Sequence[Bytes]) -> None:
-        """Append data.
+        """Append data to the chunk's temporary file.
 
         :raises InvalidRequest: if the chunk would exceed its declared size.
         :raises NoSpace: if the disk is full.

@@ -44,7 +44,7 @@ A client reads its settings from the first of these: the file given with `--grid
 
 
 def reference() -> str:
-    """Return the whole document."""
+    """Return the reference of all settings and commands as Markdown."""
     pieces = [
         _OPENING,
         _SERVICE_SETTINGS,
@@ -96,7 +96,9 @@ def _global_options() -> Iterator[list[str]]:
 
 
 def _index() -> Iterator[list[str]]:
-    """Yield one row per task, with links to its commands. A group links to its first subcommand."""
+    """Yield the rows of the command index: each help section's title, with links to its commands. A
+    command group links to its first subcommand.
+    """
     anchors: dict[str, str] = {}
     for names, _ in _commands("", cli):
         anchors.setdefault(names.split()[0], "-".join(names.split()))

@@ -18,7 +18,9 @@ MIN_FRACTION = 0.01
 
 
 def traced(grid: Grid) -> Grid:
-    """Return a traced view of `grid`, and print the timings when the command ends."""
+    """Return a client that wraps `grid` and times its requests, and print the timings when the
+    command ends.
+    """
     from filegrid.client.blocking import Grid
     from filegrid.client.core.tracing import TracedRunner
 
@@ -35,7 +37,10 @@ def traced(grid: Grid) -> Grid:
 
 
 def lines(spent: Spent, min_microseconds: float, indent: str = "  ") -> Iterator[str]:
-    """Yield the lines of a timing tree, slowest first, with each node's own timings indented."""
+    """Yield the `--trace` output: a line for each step or remote call that took at least
+    `min_microseconds`, slowest first. The remote server's own breakdown is indented below each
+    call.
+    """
     found: list[tuple[int, str, Spent | None]]
     found = [(one.microseconds, one.name, None) for one in spent.parts]
     for asked in spent.asked:

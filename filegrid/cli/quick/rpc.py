@@ -104,8 +104,10 @@ class LeaderConnection:
     def ask(self, request: int, wanted: bytes, answer: int) -> bytes:
         """Send a request to the leader and return the encoded reply.
 
-        :param request: the number of the call's field that holds the encoded message `wanted`.
-        :param answer: the number of the reply's field to return.
+        :param request: the protobuf field number that selects the request type, such as stat or
+            list.
+        :param wanted: the encoded request message.
+        :param answer: the protobuf field number of the expected result in the reply.
         :raises GridError: if the leader rejects the request.
         :raises NeedsFullClient: if no head gives a final answer in time.
         """
@@ -185,7 +187,9 @@ class LeaderConnection:
 
 
 def _has_only_standard_keys(config: dict[str, Any]) -> bool:
-    """Return whether the configuration has only the keys that `up` and `join` write."""
+    """Return whether the client configuration has only the settings that `filegrid up` and
+    `filegrid join` write, so that the slow schema validation can be skipped.
+    """
     chunk_bytes = config["grid"].get("chunk_bytes", BLOCK_BYTES)
     return (
         config.keys() == {"grid", "tls"}

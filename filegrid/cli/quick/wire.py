@@ -76,7 +76,11 @@ def hello(holder: str) -> bytes:
 
 
 def call(request: int, wanted: bytes, timeout_seconds: float) -> bytes:
-    """Encode a call frame whose field number `request` holds the encoded message `wanted`."""
+    """Encode an RPC request frame.
+
+    :param request: the protobuf field number that selects the request type, such as stat or list.
+    :param wanted: the encoded request message.
+    """
     timeout_ms = round(timeout_seconds * 1000)
     return field(CALL, field(CALL_ID, 1) + field(TIMEOUT, timeout_ms) + field(request, wanted))
 

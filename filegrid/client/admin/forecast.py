@@ -21,7 +21,8 @@ _COUNTS = (
 
 
 async def forecast(session: Session, targets: Sequence[str]) -> dict[str, Any]:
-    """Return the forecast as `filegrid whatif --json` prints it.
+    """Return the effect of losing the chunk servers or racks in `targets`, as `filegrid whatif
+    --json` prints it.
 
     :raises InvalidRequest: if a target matches no server.
     """
@@ -81,7 +82,9 @@ def _document(total: wire.Forecast, files: Sequence[wire.AffectedFile]) -> dict[
 
 
 def _repair_seconds(total: wire.Forecast) -> float | None:
-    """Estimate the repair time, or return None if the rate is unknown or unlimited."""
+    """Estimate the seconds needed to re-replicate the data of the lost servers, or return None if
+    the repair rate is unknown or unlimited.
+    """
     if not total.copy_bytes:
         return 0.0
     if not total.bytes_per_second:

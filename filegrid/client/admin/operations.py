@@ -154,18 +154,21 @@ class AdminOperations:
     # Status and maintenance
 
     async def settings(self) -> GridSettings:
-        """Return the grid-wide defaults. They are cached with the session, so this usually needs no
-        request.
+        """Return the grid's default chunk size and replication, and the protocol version that all
+        heads support. They are cached with the client's session, so this usually needs no request.
         """
         session = await self.context.session.opened()
         return GridSettings(session.chunk_bytes, session.replication, session.log_level)
 
     async def supports_level(self, level: Level) -> bool:
-        """Return whether the heads have agreed that all of them support a feature level."""
+        """Return whether the heads have agreed that all of them support `level`, a protocol version
+        that enables newer features after a rolling upgrade.
+        """
         return await heads_support(self.context.session, level)
 
     async def require_level(self, level: Level) -> None:
-        """Wait until the heads have agreed that all of them support a feature level.
+        """Wait until the heads have agreed that all of them support `level`, a protocol version
+        that enables newer features after a rolling upgrade.
 
         :raises UnsupportedVersion: if a head runs an older release; the error names that head.
         """

@@ -104,8 +104,8 @@ def status_document(status: wire.Status) -> dict[str, Any]:
 
 
 def event_document(event: Event) -> dict[str, Any]:
-    """Return an event as JSON. `at` is in seconds since 1970; `evidence` is keyed by health
-    node.
+    """Return an entry of the grid's event log as JSON. `at` is in seconds since 1970, and
+    `evidence` maps each health node (a monitor of the leader) to what it observed.
     """
     return {
         "at": event.at_ms / 1000,
@@ -118,7 +118,9 @@ def event_document(event: Event) -> dict[str, Any]:
 
 
 def event_text(event: dict[str, Any]) -> str:
-    """Describe an event in one line, without its evidence."""
+    """Describe an entry of the grid's event log in one line, omitting the health nodes'
+    observations.
+    """
     node = event["node"]
     descriptions = {
         "election": f"{node} was elected leader in epoch {event['epoch']}",
@@ -147,7 +149,9 @@ def event_text(event: dict[str, Any]) -> str:
 
 
 def work_document(work: wire.Work) -> dict[str, Any]:
-    """Return a background task as JSON. `seconds_left` is None if it is unknown."""
+    """Return the progress of a background task, such as a repair or a drain, as JSON.
+    `seconds_left` is None if it is unknown.
+    """
     return {
         "kind": work.kind,
         "server": work.server or None,
