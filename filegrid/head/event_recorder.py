@@ -64,8 +64,8 @@ class EventRecorder(Worker):
         await self._tasks.stop()
 
     def record(self, kind: Event.Kind.ValueType, node: str, text: str = "") -> None:
-        """Queue an event with the current time, unless the node's last event already reported that
-        it joined or died.
+        """Queue a grid event for the log, with the current time. Skip a node's join or death if its
+        last event already reported that.
         """
         if kind in _UP + _DOWN:
             last = self._last(node, _UP + _DOWN)

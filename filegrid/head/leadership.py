@@ -140,7 +140,7 @@ class Leadership:
             raise NotLeader("this head is not the leader", self._name)
 
     def renew(self, request: Renew) -> Renewed:
-        """Renew this head's own certificate."""
+        """Issue this head a renewed certificate of its own. It must be the leader."""
         self._require_leadership()
         return self._handlers.enrollment.renew(self._head.identity, request)
 

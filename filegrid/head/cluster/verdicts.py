@@ -1,4 +1,4 @@
-"""Track the health nodes' opinions of the leader, and act on their verdicts."""
+"""Track whether the health nodes (external monitors) find the leader unfit, and act if so."""
 
 from __future__ import annotations
 
@@ -143,7 +143,9 @@ class HealthVerdicts:
 
     @property
     def verdicts(self) -> list[wire.Event]:
-        """The most recent verdicts that this head has received."""
+        """The health nodes' most recent declarations, received by this head, that a leader is
+        unfit.
+        """
         return self._verdicts.events
 
     def certificate_expiries(self) -> list[tuple[str, int]]:
@@ -153,7 +155,9 @@ class HealthVerdicts:
         ]
 
     async def get_events(self, caller: Caller, request: wire.GetEvents) -> wire.Events:
-        """Return the events of all health nodes, merged with this head's verdicts."""
+        """Return the election events that the health nodes have recorded, merged with the
+        declarations of an unfit leader that this head has received.
+        """
         links = [
             health_node.link
             for health_node in self._health_nodes.values()

@@ -73,9 +73,9 @@ class DrainRemainder:
 
 @dataclass(slots=True, kw_only=True)
 class DrainCount:
-    """The progress of a resumable count of the chunks that still depend on a server.
+    """The progress of a resumable count of the chunks that must be copied off a server to drain it.
 
-    :ivar gone: the servers whose replicas do not count.
+    :ivar gone: the servers being drained, or proposed for it, whose replicas do not count.
     :ivar after: the chunk id after which the count resumes.
     """
 
@@ -232,7 +232,9 @@ class Drainer(Worker):
         return self._redundancy.moves.held(name), self._redundancy.deficits.held(name)
 
     def _uploads(self, name: str, *, most: int) -> int:
-        """Count the server's sealed chunks that belong to unfinished uploads, up to `most`."""
+        """Count the server's fully written chunks that belong to unfinished uploads, up to
+        `most`.
+        """
         in_flight = self._namespace.publishable(self._redundancy.unpublished)
         here = (one for one in in_flight if name in self._locations.reporters(one))
         return sum(1 for _ in islice(here, most))
@@ -266,7 +268,9 @@ class Drainer(Worker):
         return [counts[name].found for name in names]
 
     def _resume_count(self, name: str, gone: frozenset[str]) -> DrainCount:
-        """Return the recently interrupted count for this server, or a new one."""
+        """Return the recently interrupted count of the chunks to be drained from a server, so that
+        a retry resumes it, or else a new count.
+        """
         count, now = self._counts.pop(name, None), self._runtime.clock.seconds()
         if count is None or count.gone != gone or now - count.latest_at > RESUME_SECONDS:
             return DrainCount(gone=gone)

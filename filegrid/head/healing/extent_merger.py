@@ -1,4 +1,4 @@
-"""Merge the extents that appends leave behind into whole chunks.
+"""Merge extents, the separately stored pieces that appends add to a chunk, into whole chunks.
 
 There are two reasons to merge. Once an append has moved past a chunk, that chunk never changes
 again, and one chunk is cheaper to locate, read and repair than a dozen extents. Also, 0.1.0 clients
@@ -54,7 +54,7 @@ _log = Logger()
 
 
 class ExtentMerger(Worker):
-    """Merges the extents of appended files into whole chunks, on the leader.
+    """The leader's worker that merges extents (separately stored appends) into whole chunks.
 
     :param ends: called with the error of a failed task, to stop the head if the metadata database
         is corrupt.
@@ -84,13 +84,18 @@ class ExtentMerger(Worker):
         await self._tasks.stop()
 
     def need(self, content_id: bytes) -> None:
-        """Merge a file urgently, because a client that cannot read extents is waiting for it."""
+        """Merge a file's extents (separately stored appends) into whole chunks first, because an
+        old client that cannot read extents is waiting for the file.
+        """
         path = self._namespace.path_of(content_id)
         self._kept_merged.put(path, self._runtime.clock.seconds() + KEEP_MERGED_SECONDS)
         self._add(_Range(content_id, 0, None))
 
     def allows_extents(self, path: str) -> bool:
-        """Return whether an append to this file may create extents now."""
+        """Return whether an append to this file may now be stored as an extent, a separate piece of
+        the last chunk. It may not if an old client opened the file recently, or no server can merge
+        extents.
+        """
         until = self._kept_merged.peek(path)
         if until is not None and until > self._runtime.clock.seconds():
             return False
@@ -99,13 +104,17 @@ class ExtentMerger(Worker):
         return self._capable_link is not None
 
     def _capable_servers(self) -> Iterator[ServerRecord]:
-        """Yield the connected chunk servers that can merge extents, which 0.1.0 servers cannot."""
+        """Yield the connected chunk servers that can merge extents (separately stored appends) into
+        a whole chunk. Servers of release 0.1.0 cannot.
+        """
         for server in self._roster:
             if server.link is not None and supported_level(server.link.peer_hello) >= Level.PARTS:
                 yield server
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """Queue the chunks that an append has filled, and that therefore no longer change."""
+        """Queue for merging each chunk that an append has just filled, since it no longer
+        changes.
+        """
         for entry, outcome in zip(entries, outcomes, strict=True):
             publish = entry.command.publish
             if not publish.kept_bytes or not outcome.HasField("node"):
@@ -136,7 +145,9 @@ class ExtentMerger(Worker):
             _log.warn("could not merge extents: {error}", error=error)
 
     def _locate(self, chunks: _Range) -> _Range:
-        """Locate the chunk in the file's current version, which later appends may have replaced."""
+        """Find a chunk that awaits merging in its file's current version, since later appends may
+        have replaced the version for which it was queued.
+        """
         if not chunks.last_part:
             return chunks
         found = self._namespace.records([chunks.last_part]).get(ChunkId(chunks.last_part))
@@ -161,7 +172,8 @@ class ExtentMerger(Worker):
     async def _replace(
         self, session: InternalSession, content_id: bytes, index: int, chunk: Chunk
     ) -> None:
-        """Write the merged chunk, and replace the extents with it in the namespace.
+        """Copy a chunk's extents (separately stored appends) into one new chunk, and commit that
+        chunk in their place.
 
         :raises GridError: if either step fails.
         """
@@ -181,7 +193,9 @@ class ExtentMerger(Worker):
     async def _assemble(
         self, chunk: Chunk, first: Hop, write: WriteChunk
     ) -> tuple[Written, Digest]:
-        """Have a server, preferably one in the pipeline, read the extents and write the chunk."""
+        """Have a chunk server read a chunk's extents (separately stored appends) and write them as
+        one chunk. Prefer a server that will store the result.
+        """
         capable = [*self._capable_servers()]
         if not capable:
             raise Unavailable("no chunk server supports merging extents")
@@ -215,10 +229,11 @@ class ExtentMerger(Worker):
 
 
 class _Range(NamedTuple):
-    """The chunks of one content from `first` up to `end`, or to the last if `end` is None.
+    """The chunks of one file version to merge, from index `first` up to `end`, or to the last if
+    `end` is None.
 
-    :ivar last_part: for a single chunk, the id of its last extent, which locates it in later
-        versions.
+    :ivar last_part: for a single chunk, the id of the last piece appended to it, which locates the
+        chunk in later versions.
     """
 
     content_id: bytes

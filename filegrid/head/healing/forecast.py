@@ -37,7 +37,7 @@ _MIB = 1024 * 1024
 
 
 class Forecaster:
-    """Answers the leader's what-if requests, without changing anything."""
+    """Predicts which chunks and files would be affected if given chunk servers went down."""
 
     def __init__(
         self, runtime: Runtime, settings: Settings, fleet: Fleet, namespace: NamespaceView
@@ -51,8 +51,9 @@ class Forecaster:
         self._namespace = namespace
 
     async def make(self, targets: Sequence[str], after: bytes) -> wire.Forecast:
-        """Return the forecast for the next page of chunks.
+        """Predict how losing the servers in `targets` would affect the next page of chunks.
 
+        :param after: the chunk id after which the page starts.
         :raises InvalidRequest: if a target matches no server.
         """
         down = self._registry.select(targets)
@@ -110,7 +111,9 @@ class Forecaster:
         answer: wire.Forecast,
         files: dict[ContentId, wire.AffectedFile],
     ) -> int:
-        """Add one chunk to the forecast, and return the size in bytes of the file entries added."""
+        """Add one chunk to the prediction of what losing the servers in `down` would affect. Return
+        the bytes that this adds to the response's list of affected files.
+        """
         chunk = record.chunk
         holders = [
             name

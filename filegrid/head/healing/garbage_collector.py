@@ -116,10 +116,10 @@ class GarbageCollector(Worker):
                 self._discard(self._recheck(unexplained[:CHUNKS_PER_TICK])[1])
 
     def _recheck(self, chunk_ids: Sequence[ChunkId]) -> tuple[list[ChunkId], list[ChunkId]]:
-        """Recheck chunks against the namespace, and return those that may be deleted.
+        """Check against the metadata that chunks are still unreferenced, and return those that are.
 
-        :returns: the chunks whose deletion was logged or confirmed, and those that were merely
-            never published.
+        :returns: two lists: the chunks whose removal was logged or confirmed, and those that ended
+            sessions wrote but never committed to a file.
         """
         here = [one for one in chunk_ids if one not in self._ordered and self._can_collect(one)]
         if not here:  # the usual case
@@ -143,9 +143,10 @@ class GarbageCollector(Worker):
         return explained, unexplained
 
     async def delete_unpublished(self, chunk_ids: Sequence[ChunkId]) -> None:
-        """Delete chunks that this head wrote but never published, without a grace period.
+        """Delete chunks that this head wrote but never committed to a file, without a grace period.
 
-        Their session must have ended. Chunks not yet reported are collected normally.
+        The session that wrote them must have ended. Chunks that their servers have not reported yet
+        are left to normal garbage collection.
         """
         if not self._roster.complete or not self._redundancy.settled:
             return
@@ -242,9 +243,9 @@ class GarbageCollector(Worker):
             self._orders.begin(self._forget_deleted(gone))
 
     def _all_servers_available(self) -> bool:
-        """Return whether every server and disk is available.
+        """Return whether every chunk server and disk is available.
 
-        Otherwise one could return with chunks that the log has already forgotten.
+        Otherwise, tombstones must be kept: a server or disk could return with the deleted chunks.
         """
         return not self._roster.lost_disks and all(
             self._roster.state(server.name) is State.LIVE or self._roster.is_gone(server.name)
@@ -273,7 +274,9 @@ class GarbageCollector(Worker):
             self._redundancy.touch(chunk_ids)
 
     async def _forget_deleted(self, chunk_ids: list[ChunkId]) -> None:
-        """Log that these chunks can be forgotten, because no server holds them."""
+        """Commit a log entry that drops the tombstones of these deleted chunks, which no server
+        holds.
+        """
         try:
             await self._forget(chunk_ids)
         except GridError as error:

@@ -110,7 +110,9 @@ class Pruner(Worker):
                 self._tasks.begin(self._remove(one, victim, staying))
 
     def _is_safe_to_prune(self, one: Surplus) -> bool:
-        """Return whether all servers have reported and all holders are live and fenced (R17)."""
+        """Return whether a chunk's surplus replica may be removed: all servers have reported their
+        chunks, and its holders are live and reject deletions by earlier leaders (R17).
+        """
         return self._roster.complete and all(
             self._roster.state(name) is State.LIVE
             and self._roster[name].reported

@@ -147,7 +147,9 @@ class Repairer(Worker):
                 del self.work[name]
 
     def _work_of(self, name: str) -> RepairBudget:
-        """Return a server's budget, creating it if the server has joined since the last tick."""
+        """Return a server's repair bandwidth budget, creating it for a server that has just
+        joined.
+        """
         return self.work.setdefault(name, RepairBudget())
 
     def begin(self, copies: Iterable[PlannedCopy], *, planned: bool = False) -> None:

@@ -96,12 +96,14 @@ class Rebalancer(Worker):
 
     @property
     def bytes_left(self) -> int:
-        """The number of bytes that still have to move."""
+        """The number of bytes that still have to move between servers to even out their disk
+        usage.
+        """
         return self._plan().bytes_left
 
     @property
     def active(self) -> bool:
-        """Whether moves are in flight or about to start."""
+        """Whether rebalancing is moving replicas or is about to start."""
         return self._active or self._ordered or bool(self._moving)
 
     @property
@@ -117,7 +119,7 @@ class Rebalancer(Worker):
         self._rest_until = 0.0
 
     def housekeep(self) -> None:
-        """Start some moves if usage is uneven and no repair or drain is pending."""
+        """Start moving some replicas if disk usage is uneven and no repair or drain is pending."""
         now = self._runtime.clock.seconds()
         elapsed, self._allowed_at = now - self._allowed_at, now
         rate = self.bytes_per_second
@@ -172,7 +174,9 @@ class Rebalancer(Worker):
         return RebalancePlan(list(usages.values()), band=self._band)
 
     def _forget_ended(self) -> None:
-        """Forget the moves whose copy has finished and whose surplus replica is gone."""
+        """Stop tracking the rebalancing moves whose copy has finished and whose surplus replica is
+        gone.
+        """
         self._moving = {
             chunk_id: move
             for chunk_id, move in self._moving.items()

@@ -83,7 +83,7 @@ class RepairBudget:
         self.outstanding_bytes += deficit.record.chunk.length
 
     def written(self, deficit: Deficit) -> None:
-        """Record that a copy to this server has succeeded or failed."""
+        """Remove a finished or failed chunk copy from this server's count of outstanding copies."""
         self.copies -= 1
         self.outstanding_bytes -= deficit.record.chunk.length
 
@@ -95,7 +95,9 @@ def _cost(deficit: Deficit) -> float:
 
 @dataclass(slots=True, kw_only=True)
 class RepairPlan:
-    """The copies to order. `stuck` lists the chunks that have no source or no target now."""
+    """The chunk copies that re-replication should start next. `stuck` lists the chunks that have no
+    source or no target server now.
+    """
 
     copies: list[PlannedCopy] = field(default_factory=list)
     stuck: list[ChunkId] = field(default_factory=list)
@@ -161,12 +163,16 @@ def plan(
 
 
 def _cut_off(sources: Sequence[str], apart: Collection[tuple[str, str]]) -> set[str]:
-    """Return the servers that can reach none of the sources."""
+    """Return the servers that cannot connect to any of `sources`, the servers to copy a chunk from.
+
+    :param apart: pairs of servers in which the first cannot read from the second.
+    """
     return {one for one, _ in apart if all((one, source) in apart for source in sources)}
 
 
 class _Targets:
-    """Chooses target servers by the same rules as placement, but faster.
+    """Chooses the servers that receive repaired replicas, by the placement rules for new chunks but
+    faster.
 
     :ivar free: the servers that can accept a replica now.
     """

@@ -64,7 +64,9 @@ class InlineCache(Worker):
         await self._tasks.stop()
 
     def applied(self, entries: Sequence[Entry], outcomes: Sequence[Outcome]) -> None:
-        """Cache newly written inline data, which is likely to be read soon."""
+        """Cache the contents of the small files that these log entries wrote, which are likely to
+        be read soon.
+        """
         for entry, outcome in zip(entries, outcomes, strict=True):
             # A retried command returns its recorded outcome, and its data was not validated.
             if outcome.node.version != entry.index:
@@ -78,7 +80,9 @@ class InlineCache(Worker):
                 self._add(content_id, data, digest)
 
     def fill(self, page: ManifestPage, content_id: bytes) -> bool:
-        """Fill `page` with a cached file's manifest and data, and return whether it was cached."""
+        """If a small file is in the leader's cache, put its chunk list and data in the response
+        `page`. Return whether it was cached.
+        """
         cached = self._entries.get(content_id)
         if cached is None:
             return False
@@ -89,7 +93,9 @@ class InlineCache(Worker):
         return True
 
     def missed(self, content_id: bytes, chunk: Chunk) -> None:
-        """Record a miss on a single-chunk file, and fetch the file after a second miss."""
+        """Record that a single-chunk file was not in the leader's small-file cache. On the second
+        miss, fetch it from a chunk server into the cache.
+        """
         if 0 < chunk.length <= self._longest():
             if content_id not in self._misses:
                 self._misses.put(content_id, None)

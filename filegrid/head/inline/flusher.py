@@ -113,7 +113,9 @@ class InlineFlusher(Worker):
 
     @property
     def inline_bytes(self) -> int:
-        """The size of the largest file that may be written inline; 0 if that is disabled."""
+        """The size of the largest file that may be written inline, that is, through the heads' log
+        instead of directly to chunk servers; 0 if that is disabled.
+        """
         able = self._voters() > 1 and self._level() >= Level.INLINE
         return self._settings.inline_bytes if able else 0
 
@@ -145,11 +147,14 @@ class InlineFlusher(Worker):
 
     @property
     def is_full(self) -> bool:
-        """Whether the backlog of unflushed data has reached its limit."""
+        """Whether the small-file data on the heads that awaits a flush to chunk servers is at its
+        limit.
+        """
         return self._backlog_bytes >= MAX_BACKLOG_BYTES or self._contents >= MAX_BACKLOG_FILES
 
     def flush_before_copy(self, content_id: bytes) -> None:
-        """Flush a file before it is copied, so that the copy shares a chunk instead of data.
+        """Start moving a file's inline data from the heads to chunk servers before the file is
+        copied, so that the copy can share its chunk instead of duplicating the data.
 
         :raises Busy: if the file is still unflushed.
         """
@@ -161,7 +166,9 @@ class InlineFlusher(Worker):
             )
 
     def _replication_limit(self) -> int:
-        """Return the highest replication allowed for an inline file, or 0 to refuse them all."""
+        """Return the highest replication factor that a file stored inline on the heads may request,
+        or 0 if no inline writes can be accepted now.
+        """
         voters = self._voters()
         majority, min_replicas = voters // 2 + 1, self._settings.min_replicas
         size = self._backlog_bytes + MAX_BYTES  # the existing backlog must fit too
@@ -278,7 +285,9 @@ class InlineFlusher(Worker):
     async def _store(
         self, batch: _Batch, failures: list[GridError]
     ) -> list[tuple[UnflushedChunk, ChunkRef]]:
-        """Write a batch, and return the chunks that all of its servers have on disk (R16)."""
+        """Write a batch of inline data to chunk servers, and return the chunks that all of those
+        servers have on disk (R16).
+        """
         first = batch.unflushed[0]
         scheme = decode_scheme(first.origin.replication)
         try:
@@ -293,7 +302,9 @@ class InlineFlusher(Worker):
 
 
 class _Batch:
-    """A batch of chunks for the same servers, each with a new id (R15)."""
+    """Small files' data to be flushed to one set of chunk servers in one request. Each chunk gets a
+    new id, because an id is never reused for another write attempt (R15).
+    """
 
     def __init__(self, session: InternalSession, unflushed: Sequence[UnflushedChunk]) -> None:
         self.unflushed = unflushed
@@ -308,7 +319,8 @@ class _Batch:
         return zip(self.unflushed, sent, strict=True)
 
     def check(self) -> None:
-        """Verify the data against its digests, after a chunk server has rejected some of it.
+        """Verify this batch's inline data against its digests, after a chunk server has rejected
+        some.
 
         Chunk servers verify digests themselves, so a successful write needs no check here.
 

@@ -14,9 +14,10 @@ STEP = 256
 
 
 def replay_inline(journal: Journal, state: Namespace) -> int:
-    """Restore the inline data that the metadata database lacks from the log. This blocks.
+    """Reload from the log the small files' inline data that the metadata database lacks. This
+    blocks.
 
-    :returns: the number of contents that the log does not have either.
+    :returns: the number of file versions whose data is not in the log either.
     """
     missing = state.count_missing()
     end = min(state.applied_index, journal.last_index) + 1

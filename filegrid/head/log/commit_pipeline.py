@@ -46,7 +46,9 @@ disks are full (R22).
 
 
 class _Group:
-    """The times at which a commit group was started and was synced to this head's disk."""
+    """The times at which a batch of log entries (a group commit) was started and was synced to this
+    head's disk.
+    """
 
     def __init__(self, now: float) -> None:
         self.begun_at = self.synced_at = now
@@ -73,7 +75,9 @@ class _Call:
             self.answer.callback(None)
 
     def add_to_trace(self, trace: Trace, now: float) -> None:
-        """Add the time that the finished call spent in each stage to a trace."""
+        """Add to a request's trace the time that its commands spent queued, being written to the
+        log, and waiting for a majority.
+        """
         if self.group is not None:
             trace.add("queue", self.group.begun_at - self._proposed_at)
             trace.add("log", self.group.synced_at - self.group.begun_at)
@@ -129,7 +133,8 @@ class CommitPipeline:
 
     @property
     def log_time_ms(self) -> int:
-        """The current log time, which advances with the monotonic clock only (R9).
+        """The current log time: the clock that the leader stamps on log entries, by which sessions
+        expire. It advances with the monotonic clock only (R9).
 
         It pauses while the machine or process is suspended, since clients cannot renew leases then.
         """
@@ -276,7 +281,7 @@ class CommitPipeline:
                 self.end(NotLeader("this head is stopping", self._node))
 
     def _take(self, group: _Group) -> list[EncodedEntry]:
-        """Dequeue the next group of proposals and assign their log indexes."""
+        """Dequeue the next batch of commands to append to the log, and assign their log indexes."""
         log_time_ms, wall_ms = self.log_time_ms, round(self._wall_seconds() * 1000)
         entries: list[EncodedEntry] = []
         size = 0

@@ -167,7 +167,9 @@ class HeadLog:
 
     @property
     def level(self) -> int:
-        """The feature level for the next entry; see :mod:`filegrid.levels`."""
+        """The log's feature level, which determines the commands that the next entry may use; see
+        :mod:`filegrid.levels`.
+        """
         return self._levels[-1][1]
 
     @property
@@ -191,7 +193,9 @@ class HeadLog:
         return lacks_some and self.disk_waits_seconds > STUCK_SECONDS
 
     async def last_log_time_ms(self) -> int:
-        """Return the latest log time, including that of unapplied entries (R9)."""
+        """Return the latest timestamp in the log, including unapplied entries. A new leader
+        continues the log's clock from it (R9).
+        """
         applied_ms = self._namespace.registers().log_time_ms
         if self.last_index == self.applied_index:
             return applied_ms
@@ -267,7 +271,9 @@ class HeadLog:
         return self._founding
 
     def _refuse_other_founding(self, founding: bytes) -> None:
-        """Raise WrongGrid if the leader created its grid independently: logs must not mix (R1)."""
+        """Raise WrongGrid if the leader and this head each created a separate grid, as shown by the
+        random id `founding`. Their logs must not mix (R1).
+        """
         if founding and self.founding and founding != self.founding:
             raise WrongGrid(
                 "the leader and this head each created a separate grid",
@@ -281,7 +287,9 @@ class HeadLog:
         return index <= self.last_index and await self._epoch_at(index) == epoch
 
     async def _new_among(self, entries: Sequence[EncodedEntry]) -> Sequence[EncodedEntry]:
-        """Return the entries from the first that is missing from the log or conflicts with it."""
+        """Return the leader's `entries` from the first that this head's log lacks or conflicts
+        with.
+        """
         for place, entry in enumerate(entries):
             if entry.index > self.last_index:
                 return entries[place:]
@@ -350,7 +358,9 @@ class HeadLog:
             self._track(one.entry)
 
     def _track(self, entry: Entry) -> None:
-        """Process a log entry whose command takes effect when it is appended, before it commits."""
+        """Adopt a log entry's change to the voters, head addresses or feature level. These take
+        effect when the entry is appended, before it commits.
+        """
         kind = entry.command.WhichOneof("change")
         if kind == "raise_level":
             level = max(self.level, entry.command.raise_level.level)
@@ -484,7 +494,8 @@ class HeadLog:
 
     @asynccontextmanager
     async def complete_database(self) -> AsyncIterator[None]:
-        """Keep the database complete, including inline data, while the block copies it.
+        """Keep small files' inline data, which is normally only in the log, in the metadata
+        database while the `with` block copies the database.
 
         :raises NoSpace: if the disk has no space for the inline data.
         """
@@ -519,7 +530,9 @@ class HeadLog:
         return free_bytes >= INLINE_SPACE_FACTOR * self._namespace.registers().inline_bytes
 
     def ends(self, reason: BaseException | None) -> bool:
-        """Stop the head because a task that is essential for leading failed, and return True."""
+        """Stop the head with the error of a task that is essential for leading. Return True, to
+        show the caller that the error was fatal.
+        """
         self.fail(reason)
         return True
 

@@ -95,7 +95,7 @@ class _Peer:
 
 
 def quorum_index(matched: dict[Member, int], voters: Collection[Member]) -> int:
-    """Return the highest index that a majority of the voters has."""
+    """Return the highest log index that a majority of the voters has stored."""
     held = sorted([matched.get(voter, 0) for voter in voters])
     return held[(len(held) - 1) // 2] if held else 0
 
@@ -107,7 +107,7 @@ def _resume(peer: _Peer) -> None:
 
 
 def _fitting(entries: Sequence[EncodedEntry]) -> int:
-    """Return how many of the entries fit in one message; at least one."""
+    """Return how many of the log entries fit in one AppendEntries request; at least one."""
     size = 0
     for count, entry in enumerate(entries):
         size += len(entry.data)
@@ -246,7 +246,8 @@ class LogReplicator:
                 _resume(peer)
 
     def followed(self) -> int:
-        """Return the index up to which no reachable follower needs the log.
+        """Return the index up to which the log can be discarded without a reachable follower
+        missing it.
 
         A follower's last entry is retained too, because the next append is checked against it.
         """
@@ -295,7 +296,9 @@ class LogReplicator:
         return self._log.last_index if member in self.voters else self._log.commit_index
 
     def _has_work_for(self, peer: _Peer) -> bool:
-        """Return whether a follower is due a probe, new entries or an overdue commit index."""
+        """Return whether the leader must send a follower something: a probe for where their logs
+        match, new entries, or an overdue commit index.
+        """
         return peer.can_send_more and (
             not peer.follows
             or peer.next_index <= self._last_for(peer.member)
@@ -343,7 +346,7 @@ class LogReplicator:
         self._tasks.begin(self._ask(link, peer, message))
 
     def _message(self, first: int, prev_epoch: int, entries: Sequence[EncodedEntry]) -> _Message:
-        """Build a message with as many of the entries as fit.
+        """Build an AppendEntries request with as many of the log entries as fit.
 
         Followers usually need the same message and can share it, because the log only grows within
         a term.
@@ -368,7 +371,7 @@ class LogReplicator:
         return self._made[1]
 
     async def _ask(self, link: Link, peer: _Peer, message: _Message) -> None:
-        """Send a message, and update the follower's progress from the response."""
+        """Send an AppendEntries request, and update the follower's progress from the response."""
         try:
             # Send now, before the local sync starts: the follower's round trip takes longer.
             answer = await link.call(

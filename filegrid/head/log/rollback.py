@@ -47,8 +47,8 @@ class DiskProgress:
 
 @dataclass(slots=True, kw_only=True)
 class _PeerRecord:
-    """The disk progress that one peer has reported, from its current process and from earlier
-    ones.
+    """The highest log index and epoch that a peer head has reported having on disk, both since its
+    last restart and before it.
     """
 
     boot_count: int
@@ -131,7 +131,9 @@ class RollbackDetector(NoService):
             known.reported_before |= progress
 
     def record_epoch(self, link: Link, request: Message) -> None:
-        """Record the epoch in an election message, if the sender had to store it first."""
+        """Record the epoch in a peer's election message as being on that peer's disk, if the sender
+        must persist the epoch before sending such a message.
+        """
         assert isinstance(request, election_pb2.ElectionMessage)
         kind = request.WhichOneof("kind")
         if kind in _STORED_FIRST:

@@ -126,7 +126,9 @@ class Segment:
         self._offsets = array("Q")
 
     def add(self, group: Group) -> None:
-        """Add a group that was written at :attr:`end` to the index."""
+        """Add a group of log entries, just written at :attr:`end`, to the segment's in-memory
+        index.
+        """
         self._firsts.append(group.first_index)
         self._offsets.append(group.offset)
         self.last_index = group.last_index
@@ -134,7 +136,9 @@ class Segment:
         self.end = group.end
 
     def group_with(self, index: int) -> tuple[int, int]:
-        """Return the first index and the offset of the group that contains an entry."""
+        """Return the first log index and the file offset of the group of entries that contains
+        `index`.
+        """
         place = bisect_right(self._firsts, index) - 1
         return self._firsts[place], self._offsets[place]
 
@@ -183,7 +187,9 @@ def decode_group(data: bytes, offset: int) -> Group | None:
 
 
 def describe_group(group: bytearray, offset: int) -> Group:
-    """Return the decoded header of a group that :func:`encode_group` has built for `offset`."""
+    """Return the header of a group of log entries from :func:`encode_group`, to be written at
+    `offset`.
+    """
     _, length, first, last, epoch = _GROUP.unpack_from(group)
     end = offset + _GROUP_BYTES + length
     return Group(offset=offset, end=end, first_index=first, last_index=last, last_epoch=epoch)
@@ -235,7 +241,9 @@ def is_intact(path: str, data: bytes) -> bool:
 
 
 def next_intact_group(data: bytes, offset: int, index: int = 0) -> Group | None:
-    """Return the first intact group after `offset` that starts at entry `index` or later."""
+    """Return the first uncorrupted group of log entries after byte `offset` of a segment that
+    starts at entry `index` or later, or None.
+    """
     while (offset := data.find(_GROUP_MAGIC, offset + 1)) >= 0:
         group = decode_group(data, offset)
         if group is not None and group.first_index >= index:

@@ -99,7 +99,7 @@ class StateExecutor:
 
     @property
     def batch_size(self) -> int:
-        """The most entries to pass to :meth:`apply` at a time."""
+        """The most log entries to apply to the metadata database in one call of :meth:`apply`."""
         return MAX_APPLIED_PER_TICK if self._applies_on_reactor else MAX_APPLIED
 
     async def apply(self, entries: Sequence[Entry]) -> list[Outcome]:
@@ -111,7 +111,9 @@ class StateExecutor:
             return self._namespace.apply(entries, hold=True)
 
     async def run(self, work: Callable[..., T], *arguments: object) -> T:
-        """Run a function on the database thread. Meanwhile the reactor reads the last commit."""
+        """Run a function on the metadata database's thread. Meanwhile, reads on the reactor thread
+        see the last committed transaction.
+        """
         self.commit()
         if (failure := self._failure()) is not None:
             raise failure
@@ -149,7 +151,9 @@ class StateExecutor:
 
     @asynccontextmanager
     async def complete_database(self) -> AsyncIterator[None]:
-        """Keep all inline data in the database while the `with` block copies the database."""
+        """Keep small files' inline data, which is normally only in the log, in the metadata
+        database while the `with` block copies the database.
+        """
         self._namespace.copies += 1
         try:  # the thread continues even if the caller is cancelled
             await shielded(self.run(self._namespace.persist_inline))
@@ -158,7 +162,8 @@ class StateExecutor:
             self._namespace.copies -= 1
 
     def commit_soon(self, *, more_come: bool) -> None:
-        """Schedule the commit of the open transaction.
+        """Schedule the commit of the SQLite transaction that holds the recently applied log
+        entries.
 
         :param more_come: whether the log has further entries that could share the transaction.
         """

@@ -82,7 +82,8 @@ class RollingUpgrade:
         return dict(sorted(found.items()))
 
     def check(self, command: journal.Command) -> None:
-        """Check that the log's feature level is high enough for a command.
+        """Check that a command may be logged: the log's feature level, which rises only once all
+        heads run a release that supports it, must be high enough.
 
         :raises UnsupportedVersion: if a head does not support the command; the error names it.
         :raises Busy: if all heads support the command, but the level has not been raised yet.

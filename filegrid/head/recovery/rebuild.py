@@ -36,7 +36,9 @@ _CONTENTS_OF_CHUNKS = """SELECT content_id, chunk_id FROM chunks JOIN contents U
 
 @dataclass(slots=True)
 class RebuildResult:
-    """The results of a rebuild."""
+    """The counts of files recovered, abandoned and damaged, and the /lost+found paths, after the
+    namespace was rebuilt from the chunk servers.
+    """
 
     found: int = 0
     """The number of versions missing from the backup that were recovered at their paths."""
@@ -83,7 +85,9 @@ def rebuild(database: sqlite3.Connection, salvage: Salvage, *, replication: int)
 
 
 class _Rebuilder:
-    """One rebuild, run in the caller's transaction."""
+    """Adds the file versions found on chunk servers to a metadata database, in the caller's
+    transaction.
+    """
 
     def __init__(self, database: sqlite3.Connection, replication: int) -> None:
         self.rebuilt = RebuildResult()
@@ -103,7 +107,9 @@ class _Rebuilder:
             self._contents.end_uploads(session)
 
     def merge_extents(self, salvage: Salvage) -> None:
-        """Update files in the backup whose extents have since been merged and collected."""
+        """Point the backup's files at merged chunks, if the extents (separately stored appends)
+        that they list were merged and deleted after the backup was made.
+        """
         for last_part, index, chunk in salvage.merged_chunks():
             self._contents.merge_extents(last_part, index, chunk, [])
 
@@ -137,7 +143,9 @@ class _Rebuilder:
             self.rebuilt.lost.append(f"{path}/{name.decode()}")
 
     def _place(self, version: SalvagedVersion) -> tuple[int, bytes] | None:
-        """Free a version's path and return its folder and name, or None if it stays occupied."""
+        """Prepare a recovered file version's path, moving any older file there to /lost+found.
+        Return the parent folder's id and the name, or None if the path cannot be used.
+        """
         try:
             names = split_path(version.path)
         except InvalidPath:
@@ -162,7 +170,9 @@ class _Rebuilder:
         return folder, last
 
     def _save_incomplete(self, version: SalvagedVersion) -> None:
-        """Save an incomplete version in /lost+found, as one file per run of chunks."""
+        """Save a file version with missing chunks in /lost+found, as one file per run of
+        consecutive chunks.
+        """
         folder, path = self._lost_folder()
         name = _lost_name(version.path, version.content_id).decode()
         parts = self._add_folder(folder, name, version)

@@ -49,7 +49,7 @@ class SalvagedVersion:
 
 @dataclass(slots=True)
 class _Content:
-    """The information found about one version. `chunks` is keyed by chunk index."""
+    """What the chunk headers reveal about one file version. `chunks` is keyed by chunk index."""
 
     path: str = ""
     written_ms: int = 0
@@ -67,12 +67,13 @@ class _Content:
 
 
 class Salvage:
-    """A collector of chunk headers. Differing headers from replicas of one chunk are all used.
+    """Reconstructs file versions from the headers of stored chunks, to rebuild lost metadata.
 
-    Everything is kept in memory, at about 500 bytes per chunk.
+    Differing headers from replicas of one chunk are all used. Everything is kept in memory, at
+    about 500 bytes per chunk.
 
-    :ivar chunk_ids: every chunk found, with the content id that it was written for.
-    :ivar highest_lineage: the highest lineage in which any of them was written.
+    :ivar chunk_ids: every chunk found, with the id of the file version that it was written for.
+    :ivar highest_lineage: the highest lineage number, which each restore raises, among the chunks.
     """
 
     def __init__(self) -> None:
@@ -116,7 +117,7 @@ class Salvage:
             content.chunks[origin.index] = chunk
 
     def take(self, path: str) -> list[SalvagedVersion]:
-        """Remove and return the versions that were written as `path`."""
+        """Remove and return the reconstructed file versions whose chunk headers record `path`."""
         ids = [one for one, content in self._contents.items() if content.path == path]
         taken = [self._version(one) for one in ids]
         for one in ids:
@@ -124,13 +125,15 @@ class Salvage:
         return taken
 
     def merged_chunks(self) -> Iterator[tuple[bytes, int, Chunk]]:
-        """Yield (last extent id, index, chunk) for merged chunks that have a missing extent."""
+        """Yield (last extent id, index in the file, chunk) for each chunk that was merged from
+        extents (separately stored appends), of which at least one no longer exists.
+        """
         for chunk_id, (parts, index) in self._merged.items():
             if not self._chunks.keys() >= set(parts):
                 yield parts[-1], index, self._chunks[chunk_id]
 
     def versions(self) -> Iterator[SalvagedVersion]:
-        """Yield all versions, sorted by content id."""
+        """Yield all file versions reconstructed from chunk headers, sorted by their ids."""
         for content_id in sorted(self._contents):
             yield self._version(content_id)
 
@@ -169,10 +172,11 @@ class Salvage:
         )
 
     def _with_inherited(self, content: _Content) -> tuple[dict[int, Chunk], Attributes | None]:
-        """Return a file version's chunks and attributes, including those of its base versions.
+        """Return a file version's chunks and attributes, including those that it kept from the
+        earlier versions that it appended to.
 
         An intermediate version can leave no trace, if the next append rewrote its only partial
-        chunk. The search therefore follows each inherited chunk to the version that wrote it.
+        chunk. The search therefore follows each kept chunk to the version that wrote it.
         """
         chunks = self._own(content)
         attributes = content.attributes
@@ -195,7 +199,9 @@ class Salvage:
         return chunks, attributes
 
     def _own(self, content: _Content) -> dict[int, Chunk]:
-        """Return the chunks that a version wrote, extended, or lists by id in its headers."""
+        """Return, by index, the chunks that a file version wrote or appended to, or that its chunk
+        headers list by id.
+        """
         assembled = {place: self._assemble(header) for place, header in content.parts.items()}
         chunks = {place: chunk for place, chunk in assembled.items() if chunk is not None}
         chunks |= content.chunks
@@ -205,11 +211,15 @@ class Salvage:
         return chunks
 
     def _present(self, chunk_id: bytes) -> bytes:
-        """Return a chunk id, or that of the chunk it was merged into if it no longer exists."""
+        """Return `chunk_id`, or, if that piece was merged into a whole chunk and deleted, that
+        chunk's id.
+        """
         return chunk_id if chunk_id in self._chunks else self._replaced.get(chunk_id, chunk_id)
 
     def _assemble(self, last: ChunkHeader) -> Chunk | None:
-        """Assemble a chunk from its extents, or return None if any is missing."""
+        """Describe a chunk made of extents (separately stored appends), given the header of the
+        last one. Return None if any extent is missing.
+        """
         origin = last.origin
         parts = []
         for one in origin.before:
@@ -225,7 +235,9 @@ class Salvage:
 
 
 def _chunk_bytes(chunks: Sequence[Chunk]) -> int:
-    """Infer the chunk size for headers of earlier releases: the longest, in whole blocks."""
+    """Infer a file's chunk size, which earlier releases did not record in chunk headers: the length
+    of its longest chunk, rounded up to whole blocks.
+    """
     longest = max(chunk.length for chunk in chunks)
     return -(-longest // BLOCK_BYTES) * BLOCK_BYTES
 

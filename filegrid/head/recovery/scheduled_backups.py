@@ -150,7 +150,9 @@ class ScheduledBackups(Worker):
         await self._end(session, [one for one in tried if one not in kept])
 
     async def _end(self, session: InternalSession, unused: list[ChunkId]) -> None:
-        """Close the session and delete its unused chunks, which can be as large as the backup."""
+        """Close the session that wrote a metadata backup, and delete the chunks of failed attempts
+        at once, since they can be as large as the backup.
+        """
         await session.close()
         if unused:
             await self._runtime.sleep(REPORTED_SECONDS)
@@ -159,7 +161,9 @@ class ScheduledBackups(Worker):
     async def _publish(
         self, session: InternalSession, backup: Backup, tried: list[ChunkId]
     ) -> set[ChunkId]:
-        """Write and publish a backup, and return the ids of its chunks."""
+        """Write a metadata backup to chunk servers, record it in the log, and return its chunk
+        ids.
+        """
         chunk_bytes = max(self._chunk_bytes, MIN_CHUNK_BYTES)
         min_chunk_bytes = -(-backup.length // MAX_CHUNKS)
         chunk_bytes = max(chunk_bytes, -(-min_chunk_bytes // BLOCK_BYTES) * BLOCK_BYTES)

@@ -64,7 +64,9 @@ class ChunkWriter:
         self._avoided_until: dict[str, float] = {}
 
     async def open_session(self) -> InternalSession:
-        """Open a session, which issues chunk ids and publishes the chunks. The caller closes it."""
+        """Open a client-like session in which this head allocates ids for its own chunks and
+        commits them. The caller closes it.
+        """
         session = self._new_session()
         await session.open()
         return session
@@ -141,7 +143,9 @@ class ChunkWriter:
         return failed
 
     def batch_candidates(self) -> list[Candidate]:
-        """Return the servers that support batches from heads and have not failed one recently."""
+        """Return the writable servers that accept batches of small chunks from a head, and have not
+        failed to store one recently.
+        """
         now = self._runtime.clock.seconds()
         self._avoided_until = {name: end for name, end in self._avoided_until.items() if end > now}
         return [
@@ -159,7 +163,9 @@ class ChunkWriter:
     def _place_chunk(
         self, scheme: RedundancyScheme, length: int, failed: set[str]
     ) -> list[Candidate]:
-        """Choose servers, using those that have `failed` only if the others are too few."""
+        """Choose servers for a new chunk, using those in `failed` only if the others are too
+        few.
+        """
         candidates = self._capacity.candidates()
         others = [one for one in candidates if one.name not in failed]
         try:

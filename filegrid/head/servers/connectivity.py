@@ -160,8 +160,8 @@ class ConnectivityMonitor(Worker):
             )
 
     async def _reached_by(self, member: Member) -> int | None:
-        """Return how many servers respond to `member`, or None if unknown (as with old
-        releases).
+        """Return how many chunk servers respond to head `member`, or None if it cannot be asked, as
+        with old releases.
         """
         link = self._election.link_to(member)
         if link is None:

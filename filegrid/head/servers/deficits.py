@@ -110,12 +110,14 @@ class Deficits(Mapping[ChunkId, Deficit]):
             yield from self._by_urgency[urgency]
 
     def by_urgency(self) -> Iterator[Deficit]:
-        """Iterate like :meth:`values`, but faster. The mapping must not change meanwhile."""
+        """Yield the under-replicated chunks, most urgent first, faster than :meth:`values`. The
+        mapping must not change meanwhile.
+        """
         for urgency in self._order():
             yield from self._by_urgency[urgency].values()
 
     def _order(self) -> list[Urgency]:
-        """Return the urgencies in repair order.
+        """Return the repair queue's keys, (replicas left, racks), with the most urgent first.
 
         Chunks with no replica come last: they cannot be repaired, and could crowd everything else
         out of a repair plan.
@@ -123,12 +125,16 @@ class Deficits(Mapping[ChunkId, Deficit]):
         return sorted(self._by_urgency, key=lambda urgency: (not urgency[0], urgency))
 
     def find(self, chunk_id: ChunkId) -> Deficit | None:
-        """Return a chunk's deficit or None, like :meth:`get` but several times faster."""
+        """Return a chunk's entry in the repair queue, or None. This is several times faster than
+        :meth:`get`.
+        """
         urgency = self._urgency.get(chunk_id)
         return self._by_urgency[urgency][chunk_id] if urgency is not None else None
 
     def groups(self) -> Iterator[tuple[int, int, float]]:
-        """Yield (replicas left, number of chunks, time of the oldest deficit) for each group."""
+        """Group the under-replicated chunks by replicas left, and yield (replicas left, number of
+        chunks, time since which the oldest has waited) for each group.
+        """
         for left, same in groupby(sorted(self._by_urgency), key=lambda urgency: urgency[0]):
             waiting = [self._by_urgency[urgency] for urgency in same]
             first = (one for group in waiting for one in islice(group.values(), MAX_EXAMINED))

@@ -34,7 +34,7 @@ _log = Logger()
 
 
 class InventoryReader:
-    """Reads the inventories of several servers concurrently.
+    """Reads the full lists of stored chunks (inventories) from several chunk servers concurrently.
 
     :param queue_chunks: called with the chunks that a server holds or no longer holds.
     """
@@ -98,7 +98,9 @@ class InventoryReader:
     async def _forget_stale(
         self, name: str, link: Link, after: bytes, chunks: Sequence[Chunk], more: bool
     ) -> None:
-        """Forget the replicas in a page's id range that the page does not list."""
+        """Forget a server's known replicas that one page of its chunk list omits, within that
+        page's id range.
+        """
         listed_ids = {chunk.id for chunk in chunks}
         last = chunks[-1].id if more else None
         stale_after: bytes | None = after

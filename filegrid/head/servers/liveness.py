@@ -94,17 +94,21 @@ class Liveness:
         record.linked, record.state, record.away_until = False, State.SUSPECT, until
 
     def away_seconds(self, name: str, now: float) -> float:
-        """Return the time left in a stopped server's maintenance window, or 0 if it has none."""
+        """Return how long a cleanly stopped server may still stay away before it is declared dead,
+        or 0.
+        """
         record = self._records[name]
         return max(0.0, record.away_until - now) if record.state is State.SUSPECT else 0.0
 
     def give_up(self, now: float) -> None:
-        """End the maintenance windows of all stopped servers."""
+        """Stop waiting for cleanly stopped servers to return, so that they can be declared dead."""
         for record in self._records.values():
             record.away_until = min(record.away_until, now)
 
     def judge(self, now: float) -> list[str]:
-        """Update all states to `now`, and return the servers that have just been declared dead."""
+        """Update every chunk server's liveness as of `now`, and return those that were just
+        declared dead.
+        """
         gap = now - self._judged_at if self._judged_at is not None else 0.0
         self._judged_at = now
         stopped_seconds = max(0.0, gap - self._max_gap_seconds)

@@ -93,7 +93,9 @@ class Locations:
         return added
 
     def add_page(self, name: str, chunks: Sequence[Chunk]) -> None:
-        """Record that the server holds these chunks, among others."""
+        """Record that a server holds replicas of these chunks, without forgetting its other
+        replicas.
+        """
         number = self._number(name)
         rows = _rows(chunks)
         differing = set(self._table.add(rows, number))
@@ -128,7 +130,11 @@ class Locations:
         return stale, None if is_end else following
 
     def end_report(self, name: str, added: set[ChunkId]) -> None:
-        """Finish or abandon an inventory. Do nothing if a newer one has started."""
+        """Finish or abandon reading a server's full list of chunks, unless a newer read has
+        started.
+
+        :param added: the set that :meth:`begin_report` returned, which identifies the read.
+        """
         if self._added_during_report.get(name) is added:
             del self._added_during_report[name]
 
@@ -140,7 +146,9 @@ class Locations:
 
 
 def _rows(chunks: Iterable[Chunk]) -> list[tuple[ChunkId, bytes]]:
-    """Return sorted (id, fingerprint) rows. If an id repeats, its last occurrence wins."""
+    """Return sorted (chunk id, hash of length and digest) pairs. If an id repeats, its last one
+    wins.
+    """
     return sorted({chunk.id: _fingerprint(chunk) for chunk in chunks}.items())
 
 

@@ -81,7 +81,9 @@ class ReachabilityMonitor(Worker):
         return [other for other in others if (name, other) not in self.apart]
 
     def among(self, names: Collection[str]) -> list[tuple[str, str]]:
-        """Return the pairs within `names` in which the first cannot reach the second."""
+        """Return the pairs of chunk servers within `names` in which the first cannot reach the
+        second.
+        """
         return [pair for pair in self.apart if pair[0] in names and pair[1] in names]
 
     def not_reached(self, name: str) -> dict[str, str]:
@@ -143,7 +145,9 @@ class ReachabilityMonitor(Worker):
             self._due[server.name] = self._runtime.clock.seconds() + seconds
 
     def _others(self, server: ServerRecord, live: Sequence[ServerRecord]) -> list[ServerRecord]:
-        """Choose the peers to check: those that failed last time, then random ones."""
+        """Choose the chunk servers that `server` should try to connect to: those that it could not
+        reach last time, then random ones.
+        """
         others = [one for one in live if one is not server]
         self._runtime.random.shuffle(others)
         others.sort(key=lambda one: (server.name, one.name) not in self.apart)

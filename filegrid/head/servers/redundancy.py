@@ -133,9 +133,10 @@ class RedundancyTracker:
         self._due.update(dict.fromkeys(map(ChunkId, chunk_ids)))
 
     def arrived(self, chunk_ids: Iterable[bytes]) -> None:
-        """Queue chunks that were just published or reported.
+        """Queue a replica count check for chunks that were just committed to a file or reported by
+        a server.
 
-        Unless a chunk has a known problem, its evaluation waits for its other servers' reports.
+        Unless a chunk has a known problem, the check waits for its other servers' reports.
         """
         every = (
             *(self.strays, self.forgettable, self.unknown, self.condemned),
@@ -152,7 +153,8 @@ class RedundancyTracker:
     def published(
         self, chunk_ids: Iterable[bytes], chunks: Iterable[ChunkRef], scheme: RedundancyScheme
     ) -> None:
-        """Queue a new file's chunks, with the metadata that lets them skip the namespace lookup.
+        """Queue a replica count check for a new file's chunks, keeping their metadata to save a
+        lookup.
 
         :param chunks: the chunks that the file's last command lists, which may not be all.
         """
@@ -209,14 +211,17 @@ class RedundancyTracker:
             self.scan_all()
 
     def scan_server(self, name: str) -> None:
-        """Queue a scan of all chunks on a server whose state has changed."""
+        """Queue a replica count check of all chunks on a server, after the server's state has
+        changed.
+        """
         priority = Priority.DEAD_SERVER if name in self._dead() else Priority.PARTIAL
         self._scans.add(priority, _pager(partial(self._locations.of_server, name)), name)
 
     def scan_all(self) -> None:
-        """Queue a scan of every chunk that the namespace refers to or a server holds.
+        """Queue a replica count check of every chunk that the namespace refers to or a server
+        holds.
 
-        Chunks tracked here are included too, because a state transfer may have removed them.
+        Chunks tracked here are included too, because installing a snapshot may have removed them.
         """
         tracked = [*self.deficits, *self.moves, *self.together, *self.surplus, *self.condemned]
         rest = iter([*tracked, *self.strays, *self.forgettable, *self.unknown])
@@ -239,9 +244,9 @@ class RedundancyTracker:
         self._scans.add(Priority.FULL, _pager(page), _ALL)
 
     def scan_content(self, content_id: bytes) -> None:
-        """Queue a scan of a file whose replication factor has changed.
+        """Queue a replica count check of a file's chunks after its replication factor has changed.
 
-        If the file is appended to meanwhile, the scan continues in the new version, which inherits
+        If the file is appended to meanwhile, the check continues in the new version, which keeps
         the chunks.
         """
         first, path = 0, self._namespace.path_of(content_id)
@@ -259,14 +264,18 @@ class RedundancyTracker:
         self._scans.add(Priority.PARTIAL, advance)
 
     def _content_at(self, path: str) -> bytes:
-        """Return the content id of the file at `path`, or empty bytes if there is none."""
+        """Return the id of the current version of the file at `path`, or empty bytes if there is
+        none.
+        """
         try:
             return self._namespace.stat(path).content_id if path else b""
         except GridError:
             return b""
 
     def held_bytes(self, name: str, chunk_ids: Sequence[bytes]) -> int:
-        """Return the total size of these chunks on a server, ignoring unpublished ones."""
+        """Return the total size of these chunks on a server, ignoring those not yet committed to a
+        file.
+        """
         return sum(
             record.chunk.length
             for record in self._namespace.records(chunk_ids).values()
@@ -286,7 +295,9 @@ class RedundancyTracker:
                 break
 
     def _take_new(self, cutoff: float) -> None:
-        """Queue the chunks that arrived before `cutoff`, except those that are clearly healthy."""
+        """Queue the new chunks that arrived before `cutoff` for a full replica check, except those
+        that clearly have the right replicas.
+        """
         ready = dict(takewhile(lambda one: one[1].since <= cutoff, self._new.items()))
         for chunk_id in ready:
             del self._new[chunk_id]
@@ -302,7 +313,9 @@ class RedundancyTracker:
         self._due.update(dict.fromkeys(ready))
 
     def step(self) -> bool:
-        """Evaluate one page of chunks, and return whether more are pending."""
+        """Check the replica counts of one page of queued chunks, and return whether more are
+        pending.
+        """
         self._scan_is_next = not self._scan_is_next
         if len(self._due) < SCAN_PAGE:
             self._due.update(dict.fromkeys(self._scans.next_page()))
@@ -427,7 +440,9 @@ class RedundancyTracker:
         )
 
     def _mark_replaced(self, chunk_id: ChunkId, names: Iterable[str]) -> None:
-        """Mark corruption as repaired on those of `names` that have a good replica again."""
+        """Record that a chunk's corrupt replicas were replaced on `names`, servers that now hold a
+        good one.
+        """
         damaged = self.condemned.get(chunk_id)
         replaced = damaged.intersection(names) if damaged else None
         if damaged and replaced:
