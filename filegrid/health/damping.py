@@ -44,11 +44,14 @@ class VerdictDamper:
         self._given_at: dict[str, float] = {}
 
     def given(self, head: str, now: float) -> None:
-        """Record a verdict against `head`, from this node or another coordinator."""
+        """Record that this or another health node declared the leader `head` unfit, for rate
+        limiting.
+        """
         self._given_at[head] = now
 
     def decide(self, opinions: Opinions, newest_epoch: int, now: float) -> Verdict | None:
-        """Return the verdict to issue now, if any. Called several times a second.
+        """Return a verdict that the leader is unfit if a majority of health nodes has agreed for
+        long enough and the rate limits allow it, otherwise None. Called several times a second.
 
         :param newest_epoch: the heads' latest known epoch. Leaders of earlier epochs are ignored.
         """

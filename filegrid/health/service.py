@@ -71,7 +71,7 @@ class HealthNode:
     """One health node. It is fully loaded when constructed, and :meth:`start` begins serving.
 
     :param identity: the identity in its certificate, which expires at `certificate_expires_ms`.
-    :param ballot: the ballot last stored in `ballots`.
+    :param ballot: its election epoch and vote, as last stored in the file `ballots`.
     :param on_fatal: called if a vote cannot be stored. The process must then exit.
     """
 
@@ -192,7 +192,9 @@ class HealthNode:
 
     @property
     def coordinates(self) -> bool:
-        """Whether this node is the coordinator, which issues the verdicts."""
+        """Whether this health node is the elected coordinator, which declares a leader unfit when a
+        majority agrees.
+        """
         return self._election.may_serve()
 
     @property
@@ -247,7 +249,9 @@ class HealthNode:
         self._broadcast(probe, now)
 
     def _broadcast(self, news: wire.Probe, now: float) -> None:
-        """Send this node's opinion to its peers when it changes, and periodically otherwise."""
+        """Send this node's opinion of the leader's fitness to the other health nodes when it
+        changes, and periodically otherwise.
+        """
         if news != self._last_sent or now - self._last_sent_at >= REPEAT_SECONDS:
             self._last_sent, self._last_sent_at = news, now
             self._election.tell(news)
@@ -303,7 +307,10 @@ class HealthNode:
         self._add_event(self._event(kind, node, epoch))
 
     def _record_verdict(self, verdict: wire.Event, *, stands: bool) -> None:
-        """Record a verdict from this node or another coordinator."""
+        """Record a verdict that a leader is unfit, issued by this or another health node.
+
+        :param stands: whether the heads should still act on the verdict.
+        """
         if not self._add_event(verdict):
             return
         now = self._runtime.clock.seconds()

@@ -12,9 +12,10 @@ RACK = "rack:"
 
 
 class ServerRegistry:
-    """The latest logged record of each chunk server.
+    """Each chunk server's latest record in the replicated log.
 
-    :ivar leaving: the draining and drained servers, whose replicas do not count.
+    :ivar leaving: the draining and drained servers, whose replicas do not count towards a chunk's
+        redundancy.
     :ivar racks: the rack of each server. A server that has just joined may be missing.
     """
 

@@ -26,7 +26,7 @@ Pager: TypeAlias = Callable[[], tuple[list[ChunkId], bool]]
 
 
 class Priority(Enum):
-    """The kinds of scan, most urgent first."""
+    """The kinds of scan for chunks that need repair, most urgent first."""
 
     DEAD_SERVER = auto()
     PARTIAL = auto()
@@ -50,7 +50,9 @@ class _Scan:
 
 
 class Scans:
-    """Pending scans. Scans of equal priority run one after another."""
+    """The pending scans for chunks that need repair. Scans of equal priority run one after
+    another.
+    """
 
     def __init__(self) -> None:
         self._queues: dict[Priority, deque[_Scan]] = {one: deque() for one in Priority}
@@ -68,7 +70,11 @@ class Scans:
         return any(one.key == key and not one.started for one in self._queues[priority])
 
     def add(self, priority: Priority, pager: Pager, key: str | None = None) -> None:
-        """Queue a scan, unless one with the same priority and key is still waiting to start."""
+        """Queue a chunk scan, unless one with the same priority and key is still waiting to start.
+
+        :param pager: returns the scan's next chunk ids, and whether they are the last.
+        :param key: identifies duplicate scans; with None the scan is always queued.
+        """
         if key is None or not self.is_waiting(priority, key):
             self._queues[priority].append(_Scan(pager, key))
 
@@ -78,7 +84,9 @@ class Scans:
             queue.clear()
 
     def next_page(self) -> list[ChunkId]:
-        """Return up to :data:`SCAN_PAGE` chunk ids; an empty page does not mean the end."""
+        """Return the next chunk ids to check, up to :data:`SCAN_PAGE`. An empty page does not mean
+        that the scans have ended.
+        """
         queues = [queue for queue in self._queues.values() if queue]
         if not queues:
             return []

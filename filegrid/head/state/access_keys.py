@@ -46,7 +46,9 @@ def find(database: sqlite3.Connection, access_key: str) -> FoundKey | None:
 
 
 def secret_of(database: sqlite3.Connection, access_key: str) -> str | None:
-    """Return a key's secret, or None if the key is unknown or a restore dropped the secret."""
+    """Return an S3 access key's secret, or None if the key is unknown or was restored from a
+    backup, which omits secrets.
+    """
     row = database.execute(_SECRET, (access_key,)).fetchone()
     return row[0] if row else None
 

@@ -49,7 +49,7 @@ def elections(database: sqlite3.Connection) -> list[tuple[str, float]]:
 def last_event(
     database: sqlite3.Connection, node: str, kinds: Sequence[Event.Kind.ValueType]
 ) -> Event | None:
-    """Return a node's most recent event of one of these kinds."""
+    """Return the most recent event of one of these kinds about the server named `node`."""
     marks = ",".join("?" * len(kinds))
     row = database.execute(_LAST_OF.format(marks), (node, *kinds)).fetchone()
     return None if row is None else Event.FromString(row[0])

@@ -62,10 +62,11 @@ def next_voters(
     removed: Collection[str],
     ready: Callable[[Member], bool],
 ) -> frozenset[Member] | None:
-    """Return the configuration to propose next, or None if no change is needed or safe yet.
+    """Return the set of voting heads to propose next, or None if no change is needed or safe yet.
 
     :param me: the leader.
-    :param present: the other reachable heads, with their current incarnations.
+    :param present: the other reachable heads, with their current incarnations (ids that change when
+        a head's disk is wiped).
     :param removed: the names of heads that must lose their vote.
     :param ready: returns whether a head has caught up with the log.
     """

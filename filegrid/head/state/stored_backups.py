@@ -57,7 +57,7 @@ def list_backups(database: sqlite3.Connection) -> list[StoredBackup]:
 
 
 def is_backup(database: sqlite3.Connection, node: int) -> bool:
-    """Return whether a node is a stored backup."""
+    """Return whether the file with this id is a metadata backup stored in the grid."""
     row = database.execute(_PLACE, (node,)).fetchone()
     above = database.execute(_PLACE, (row[0],)).fetchone() if row else None
     return above is not None and tuple(above) == (_BESIDE_ROOT, BACKUPS)
@@ -75,7 +75,8 @@ class StoredBackups:
         self._trash = trash
 
     def keep(self, change: journal.KeepBackup, entry: journal.Entry) -> journal.Outcome:
-        """Add a backup, and remove the oldest ones beyond `change.most`.
+        """Store a metadata backup, and remove the oldest backups so that at most `change.most`
+        remain.
 
         Old backups go to the trash with no retention, which purges them incrementally.
 
