@@ -87,7 +87,9 @@ class Parser:
 
     @property
     def has_excess(self) -> bool:
-        """Whether the input buffered after a body cannot be the start of a request."""
+        """Whether the bytes buffered after a request body cannot be the start of another request,
+        which means that the body was longer than declared.
+        """
         return bool(self._held) and not _BEGIN.match(self._held[0][:8])
 
     def feed(self, data: Bytes) -> None:
@@ -162,7 +164,9 @@ class Parser:
         return END
 
     def _piece(self) -> memoryview | None:
-        """Consume and return the next buffered piece of the body or the current chunk."""
+        """Consume and return the next buffered piece of the request body, up to the end of the body
+        or of the current HTTP chunk.
+        """
         if not self._held:
             return None
         piece = self._held[0]

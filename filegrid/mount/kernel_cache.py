@@ -47,14 +47,14 @@ class KernelCache:
         self._is_recognized = False
 
     def begin(self) -> None:
-        """Start the invalidation thread. Call this from a libfuse callback, whose context names the
-        mount.
+        """Start the thread that invalidates the kernel's cache of this mount. Call this from a
+        libfuse callback, whose context identifies the mount.
         """
         self._fuse = ctypes.c_void_p(mfusepy._libfuse.fuse_get_context().contents.fuse)
         threading.Thread(target=self._work, name="filegrid invalidation", daemon=True).start()
 
     def forget(self, path: str, *, replaced: bool = False) -> None:
-        """Queue the invalidation of a path.
+        """Queue the invalidation of the kernel's cached contents and attributes of a path.
 
         :param replaced: whether the file previously at this path is still open here.
         """
@@ -62,12 +62,14 @@ class KernelCache:
             self._paths.put_nowait((path, replaced))
 
     def end(self) -> None:
-        """Stop invalidating, because libfuse is unmounting."""
+        """Stop invalidating the kernel's cache, because libfuse is unmounting."""
         with self._serving:
             self._fuse = None
 
     def is_own_request(self, path: str = "") -> bool:
-        """Return whether the current FUSE request comes from the invalidation thread."""
+        """Return whether the current FUSE request was caused by this mount's own thread that
+        invalidates the kernel's cache, rather than by another program.
+        """
         is_ours = bool(self._thread) and mfusepy.fuse_get_context()[2] == self._thread
         if is_ours and path.endswith(f"/{PROBE_NAME}"):
             self._is_recognized = True

@@ -42,12 +42,14 @@ class Listing:
         self._is_over = False
 
     def cached(self, number: int) -> Iterator[Stat]:
-        """Return the entries that :meth:`load` has prepared, from index `number` on."""
+        """Return the folder entries of the batch that :meth:`load` last fetched, from index
+        `number` in the listing on.
+        """
         return iter(self._ready[max(0, number - self._first) :])
 
     async def load(self, number: int) -> bool:
-        """Prepare a batch of entries starting at index `number`, and return whether that entry
-        exists.
+        """Fetch the batch of folder entries that starts at index `number` in the listing, for
+        :meth:`cached` to return. Return whether an entry exists at that index.
         """
         if number < self._number or number == 0:
             self._begin()  # as after rewinddir(3), list the current contents

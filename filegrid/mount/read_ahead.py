@@ -37,8 +37,8 @@ class ReadAhead:
         self._runs: list[_Run] = []  # least recently used first
 
     async def read(self, content: Content, offset: int, length: int) -> list[memoryview]:
-        """Read a range like :meth:`Content.pieces`, using prefetched data if the read is
-        sequential.
+        """Return a byte range of the file version `content` as a list of buffers, using prefetched
+        data if the read is sequential.
         """
         end = min(offset + length, content.stat.size)
         if offset >= end:
@@ -73,7 +73,7 @@ class ReadAhead:
 
 
 class _Run:
-    """One sequential read through a file.
+    """One stream of sequential reads through a file, with the data prefetched for it.
 
     :param at: the offset that the reader has reached.
     """
@@ -126,8 +126,8 @@ class _Segment:
         self._fetching.addBoth(self._on_fetched)
 
     async def read(self, offset: int, end: int) -> list[memoryview]:
-        """Return the segment's bytes between the file offsets `offset` and `end`, waiting if
-        necessary.
+        """Return the bytes of this prefetched range between the file offsets `offset` and `end`,
+        waiting for them to arrive if necessary.
         """
         if self._outcome is None:
             waiting: Deferred[None] = Deferred()
@@ -144,7 +144,7 @@ class _Segment:
         return found
 
     def close(self) -> None:
-        """Cancel the fetch, unless a reader is waiting for it."""
+        """Cancel the prefetch of this file range, unless a reader is waiting for it."""
         if not self._waiting:
             self._fetching.cancel()
 

@@ -118,7 +118,9 @@ class Loop:
         self._next: IDelayedCall | None = None
 
     def start(self) -> None:
-        """Run a tick now, and schedule the next one for a full interval after it ends."""
+        """Call the periodic function now, and schedule the next call for a full interval after it
+        returns.
+        """
         self._next = self._clock.callLater(self._seconds, self.start)
         try:
             self._tick()

@@ -104,7 +104,9 @@ class Delegate:
         return [made, self.certificate]
 
     def invite(self, public: PublicKey, last: datetime) -> x509.Certificate:
-        """Sign the certificate of an invitation."""
+        """Sign the temporary certificate in an invitation, with which a new machine requests its
+        permanent one. It certifies the key `public` until `last`.
+        """
         first = self.certificate.not_valid_before_utc
         builder = invited_builder(
             grid_of(self.authority), public, self.key.public_key(), first, last

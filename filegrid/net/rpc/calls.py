@@ -77,12 +77,16 @@ _MARK = "_answers"
 
 
 def answered_by(service: type) -> dict[str, frozenset[Role]]:
-    """Return the roles allowed for each request of a service class, by field name in ``Call``."""
+    """Return the certificate roles that may make each RPC of a service class, keyed by the
+    request's field name in the protobuf message ``Call``.
+    """
     return {name: roles for _, name, roles in _marked(service)}
 
 
 def methods_of(service: object) -> dict[str, Method]:
-    """Return the handlers marked with :class:`answers`, by the request's field name."""
+    """Return a service's RPC handlers (its methods decorated with :class:`answers`), keyed by the
+    request's field name in the protobuf message ``Call``.
+    """
     return {
         name: Method(roles, getattr(service, method))
         for method, name, roles in _marked(type(service))
@@ -104,7 +108,7 @@ class Service(Protocol):
 
     @property
     def methods(self) -> Mapping[str, Method]:
-        """The handlers, by the name of the request's field in :class:`Call`."""
+        """The RPC handlers, keyed by the request's field name in the protobuf message ``Call``."""
 
     def link_up(self, link: Link) -> None:
         """Accept a link after both ends have sent HELLO.

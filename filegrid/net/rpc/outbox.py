@@ -31,7 +31,9 @@ class Outbox:
         self._timer: IDelayedCall | None = None
 
     def flush_soon(self, *, at_once: bool = False) -> None:
-        """Flush at the end of this reactor iteration, or now if `at_once` is set."""
+        """Write the buffered outgoing frames at the end of this reactor iteration, or now if
+        `at_once` is set.
+        """
         if self.held:
             return
         if at_once:
@@ -52,7 +54,9 @@ class Outbox:
 
 
 def _joined(pieces: list[bytes | memoryview]) -> list[bytes | memoryview]:
-    """Join adjacent small pieces, and leave large ones uncopied."""
+    """Concatenate adjacent small outgoing buffers to save TLS records, and leave large ones
+    uncopied.
+    """
     joined: list[bytes | memoryview] = []
     small: list[bytes | memoryview] = []
     for piece in pieces:

@@ -100,7 +100,9 @@ class Records:
             raise MemoryError("OpenSSL is out of memory") from error
 
     def fed(self) -> None:
-        """Release the buffer that was passed to :meth:`feed`."""
+        """Release the ciphertext buffer that was passed to :meth:`feed`, so that the caller may
+        reuse it.
+        """
 
     def decrypt(self, *, is_kept: bool = True) -> Iterator[Bytes]:
         """Yield the plaintext of the bytes passed to :meth:`feed`, in pieces of up to

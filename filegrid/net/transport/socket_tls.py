@@ -86,7 +86,9 @@ def _cap_retransmission_timeout(handle: socket.socket) -> None:
 
 @implementer(IPushProducer)
 class _Outflow:
-    """The producer through which the byte transport pauses and resumes TLS output."""
+    """The Twisted producer through which the underlying TCP transport pauses and resumes TLS
+    output, for backpressure.
+    """
 
     def __init__(self, tls: TlsTransport) -> None:
         self._tls = tls
@@ -205,7 +207,7 @@ class TlsTransport(Protocol):
 
     @property
     def descriptor(self) -> int:
-        """The file descriptor, or 0 if the byte transport has none or is closed."""
+        """The socket's file descriptor, or 0 if the underlying transport has none or is closed."""
         return max(0, self._below.fileno()) if hasattr(self._below, "fileno") else 0
 
     @property
@@ -370,7 +372,9 @@ class TlsTransport(Protocol):
             self._below.loseConnection()
 
     def _finish(self) -> None:
-        """Perform the remaining steps of a clean close."""
+        """Continue a clean TLS shutdown: send close_notify once all queued data is sent, and close
+        the socket once the peer's close_notify has arrived.
+        """
         if not self._closing or self._waiting or self._below is None or self._error is not None:
             return
         if self._producer is not None and not self._records.ended:
