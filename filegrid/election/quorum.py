@@ -37,11 +37,15 @@ class Membership:
         return len(self.voters) // 2 + 1
 
     def has_majority(self, members: Collection[Member]) -> bool:
-        """Return whether `members` include a majority of the voters, by incarnation (R2)."""
+        """Return whether `members` include a majority of the voters. A node whose data folder was
+        replaced is a different member, and does not count (R2).
+        """
         return len(self.voters.intersection(members)) >= self.majority
 
     def besides(self, member: Member) -> list[Member]:
-        """Return all other members, including learners, in sorted order."""
+        """Return all members except `member`, including non-voting ones (learners), in sorted
+        order.
+        """
         return sorted((self.voters | self.learners) - {member})
 
     def voters_besides(self, member: Member) -> list[Member]:

@@ -147,8 +147,8 @@ class Voter:
     def _vote(self, message: VoteRequest) -> None:
         """Handle a vote request, even if this member does not know that it is a voter.
 
-        A candidate asks only the incarnations that its own log lists as voters (R2), and this
-        member's log may end before that entry (Ongaro 2014, 4.1).
+        A candidate asks only the members that its own log lists as voters (R2), and this member's
+        log may not yet contain that configuration entry (Ongaro 2014, 4.1).
         """
         if self._ballots.is_for(self._sender, message.epoch):
             self._send(self._sender, Vote(message.epoch))
@@ -191,7 +191,8 @@ class Voter:
             self._out += effects
 
     def _suspects(self, leader: Member, epoch: int) -> bool:
-        """Return whether this member is still refusing lease grants to an unfit leader.
+        """Return whether this member is still refusing to renew the lease of a leader that the
+        health nodes declared unfit.
 
         The refusal lasts long enough for the lease to lapse. If it does not lapse, the others found
         the leader fit, and refusing any longer would only leave this member's log behind.

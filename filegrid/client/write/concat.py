@@ -189,7 +189,8 @@ class Concatenation:
 
 
 def shareable(stats: Sequence[Stat], min_bytes: int) -> tuple[int, int]:
-    """Return how many leading sources can share their chunks, and the resulting chunk size.
+    """Return how many leading source files a concatenation can reuse the chunks of without copying
+    data, and the chunk size that the new file then has.
 
     :param min_bytes: the smallest acceptable chunk size of a concatenation.
     """

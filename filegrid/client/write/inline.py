@@ -20,7 +20,7 @@ from filegrid.protocol.wire.values_pb2 import Node, Publish
 async def publish_inline(
     context: ClientContext, session: OpenedSession, request: Publish, data: bytes
 ) -> Node | None:
-    """Publish a file whose whole content is `data`.
+    """Publish a small file by sending its whole content, `data`, to the heads with its metadata.
 
     :returns: None if the heads declined the data, which must then go to chunk servers.
     """
@@ -37,9 +37,10 @@ async def publish_inline(
 async def publish_inline_batch(
     context: ClientContext, session: OpenedSession, files: Sequence[tuple[Publish, bytes]]
 ) -> list[Node | GridError | None]:
-    """Publish one batch from :func:`split_into_batches` in a single request.
+    """Publish several small files by sending their data to the heads in a single request. They must
+    be one batch from :func:`split_into_batches`.
 
-    :returns: for each file its node, its error, or None if the heads declined the data.
+    :returns: for each file its metadata, its error, or None if the heads declined the data.
     """
     for request, data in files:
         _attach(session, request, data)
@@ -71,7 +72,9 @@ def _attach(session: OpenedSession, request: Publish, data: bytes) -> None:
 def _record_refusal(
     context: ClientContext, session: OpenedSession, request: Publish, outcome: object
 ) -> None:
-    """Remember why the heads declined inline data, because they would decline the next file too."""
+    """If the heads declined to store a file's data with its metadata (inline), record that in the
+    session, because they would decline the next file too.
+    """
     now = context.runtime.clock.seconds()
     if isinstance(outcome, NotInline):
         session.record_inline_refusal(request.path, request.replication, now)
