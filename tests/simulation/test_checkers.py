@@ -38,7 +38,7 @@ class Surplus(SynchronousTestCase):
         checker._there = {chunk.id: there | {"chunk-that-was-drained"}}
         checker.probe()
         checker._there = {chunk.id: there | {other.name}}
-        with self.assertRaisesRegex(InvariantViolation, f"went from .*{other.name}"):
+        with self.assertRaisesRegex(InvariantViolation, f"pruned from .*{other.name}"):
             checker.probe()
         campaign.close()
 

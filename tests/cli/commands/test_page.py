@@ -12,7 +12,7 @@ from filegrid.cli.commands.page import redirect_file
 
 
 class Opening(SynchronousTestCase):
-    def test_login_secret_stays_private(self) -> None:
+    def test_login_token_stays_private(self) -> None:
         """The login secret is passed in a file that only its owner can read, not in the browser's
         arguments.
         """
