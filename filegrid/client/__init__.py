@@ -32,7 +32,7 @@ _MODULE_OF = {
     "GridSettings": "filegrid.client.admin.operations",
     "GridWriter": "filegrid.client.file",
     "KeyPage": "filegrid.client.stat",
-    "MAX_BUFFERED_BYTES": "filegrid.client.core.size_limits",
+    "MAX_BUFFERED_BYTES": "filegrid.client.size_limits",
     "NANOSECONDS": "filegrid.client.stat",
     "NewFile": "filegrid.client.write.batch_writer",
     "Reader": "filegrid.client.read.reader",
@@ -69,7 +69,6 @@ if TYPE_CHECKING:
     from filegrid.client.blocking import Grid, connect
     from filegrid.client.core.paths import AnyPath, lookup_path, normalize_path, path_text
     from filegrid.client.core.runner import Runner, Work
-    from filegrid.client.core.size_limits import MAX_BUFFERED_BYTES
     from filegrid.client.core.window import Window
     from filegrid.client.edit.editor import FileEditor
     from filegrid.client.file import GridEditor, GridReader, GridWriter
@@ -78,6 +77,7 @@ if TYPE_CHECKING:
     from filegrid.client.local.folders import make_folders
     from filegrid.client.read.content import Content
     from filegrid.client.read.reader import SEGMENT_BYTES, Reader
+    from filegrid.client.size_limits import MAX_BUFFERED_BYTES
     from filegrid.client.stat import NANOSECONDS, FolderPolicy, KeyPage, Stat, Trashed
     from filegrid.client.sync.transfer import Synced
     from filegrid.client.tools.enrollment import invite, revoke

@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import BinaryIO, NamedTuple, TypeVar
 
-from filegrid.client.core.size_limits import (
+from filegrid.client.local.streams import STREAM_BYTES, local_errors
+from filegrid.client.size_limits import (
     MAX_READ_GROUP_BYTES,
     MAX_READ_GROUP_FILES,
     MAX_SMALL_FILE_BYTES,
 )
-from filegrid.client.local.streams import STREAM_BYTES, local_errors
 from filegrid.client.stat import NANOSECONDS
 from filegrid.errors import GridError, IsAFolder, SourceChanged
 from filegrid.hashing import ChunkHasher

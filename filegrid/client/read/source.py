@@ -6,12 +6,12 @@ from __future__ import annotations
 
 from typing import TypeAlias
 
-from filegrid.client.core.size_limits import MAX_BATCHED_CHUNK_BYTES
 from filegrid.client.read.replica import ReplicaRead
 from filegrid.client.servers.context import ClientContext
 from filegrid.client.servers.range_batches import MAX_BYTES, RangeRead
 from filegrid.client.servers.read_batches import SmallRead
 from filegrid.client.servers.short_circuit import ShortCircuitRead
+from filegrid.client.size_limits import MAX_BATCHED_CHUNK_BYTES
 from filegrid.errors import Busy, GridError, IntegrityError, NoSuchChunk, TicketRefused
 from filegrid.model import Chunk
 from filegrid.protocol.wire.head_pb2 import Replica

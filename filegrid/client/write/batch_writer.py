@@ -12,13 +12,13 @@ from typing import NamedTuple, TypeAlias
 from twisted.internet.defer import DeferredSemaphore
 
 from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED, merged_with_local
-from filegrid.client.core.size_limits import (
-    MAX_SMALL_FILE_BYTES,
-    is_inline,
-)
 from filegrid.client.core.window import Window
 from filegrid.client.local.source import read_groups, read_small
 from filegrid.client.namespace import NamespaceOperations
+from filegrid.client.size_limits import (
+    MAX_SMALL_FILE_BYTES,
+    is_inline,
+)
 from filegrid.client.stat import Stat
 from filegrid.client.transfer_report import FILES_IN_FLIGHT
 from filegrid.client.write.inline import publish_inline_batch, split_into_batches

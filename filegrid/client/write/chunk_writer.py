@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 
 from filegrid.client.core.retry import RetryBudget, as_timeout
-from filegrid.client.core.size_limits import is_batched
 from filegrid.client.local.payload import Payload
 from filegrid.client.servers.context import MAX_TICKETS, ClientContext
+from filegrid.client.size_limits import is_batched
 from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.attempt import Attempt
 from filegrid.client.write.pipeline import Pipeline

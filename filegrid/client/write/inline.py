@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from filegrid.client.core.size_limits import MAX_INLINE_REQUEST_BYTES
 from filegrid.client.rpc.change_batches import MAX_CHANGES
 from filegrid.client.rpc.session_state import OpenedSession
 from filegrid.client.servers.context import ClientContext
+from filegrid.client.size_limits import MAX_INLINE_REQUEST_BYTES
 from filegrid.errors import Busy, GridError, NotInline
 from filegrid.model import digests_of
 from filegrid.protocol.wire.values_pb2 import Node, Publish

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from itertools import takewhile
 
-from filegrid.client.core.size_limits import is_inline
 from filegrid.client.core.window import Window
 from filegrid.client.local.payload import Payload, SpooledPayload, flat, hash_payload
 from filegrid.client.rpc.session_state import OpenedSession
 from filegrid.client.servers.context import ClientContext
+from filegrid.client.size_limits import is_inline
 from filegrid.client.stat import Stat
 from filegrid.client.write.allocation import Allocator
 from filegrid.client.write.append import AppendBase

@@ -1,6 +1,6 @@
 """The file writer: upload a local file, bytes or a stream as one new version of a file.
 
-Every upload of a whole file starts here. :mod:`filegrid.client.core.size_limits` holds the size
+Every upload of a whole file starts here. :mod:`filegrid.client.size_limits` holds the size
 limits.
 """
 
@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import BinaryIO
 
 from filegrid.client.core.attributes import ATTRIBUTES_NOT_STORED, merged_with_local
-from filegrid.client.core.size_limits import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.client.local.compare import local_digests
 from filegrid.client.local.payload import BytesPayload, FilePayload, flat
 from filegrid.client.local.source import LoadedFile, LocalSource, open_source
@@ -22,6 +21,7 @@ from filegrid.client.local.streams import local_errors, read_piece
 from filegrid.client.read.content import look_up, open_content
 from filegrid.client.rpc.feature_gates import version_condition, version_conflict
 from filegrid.client.servers.context import ClientContext
+from filegrid.client.size_limits import MAX_UNCHECKED_BYTES, is_inline
 from filegrid.client.stat import Stat
 from filegrid.client.write.append import plan_append
 from filegrid.client.write.inline import publish_inline

@@ -12,7 +12,6 @@ from unittest import mock
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.core.size_limits import MAX_SMALL_FILE_BYTES
 from filegrid.client.local import source as local_source
 from filegrid.client.local.source import (
     LoadedFile,
@@ -27,6 +26,7 @@ from filegrid.client.local.target import (
     open_target,
     write_small,
 )
+from filegrid.client.size_limits import MAX_SMALL_FILE_BYTES
 from filegrid.errors import (
     AlreadyExists,
     IsAFolder,

@@ -6,9 +6,9 @@ from google.protobuf.message import Message
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from filegrid.client.core.size_limits import MAX_INLINE_REQUEST_BYTES
 from filegrid.client.rpc.change_batches import BATCH_SIZE, MAX_CHANGE_BYTES, MAX_CHANGES
 from filegrid.client.rpc.session import Session
+from filegrid.client.size_limits import MAX_INLINE_REQUEST_BYTES
 from filegrid.client.write.batch_writer import REQUESTS_IN_FLIGHT
 from filegrid.errors import (
     AlreadyExists,

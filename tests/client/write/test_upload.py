@@ -7,7 +7,7 @@ import os
 from ctypes import c_int
 from pathlib import Path
 
-from filegrid.client.core.size_limits import MAX_SMALL_FILE_BYTES, MAX_UNCHECKED_BYTES
+from filegrid.client.size_limits import MAX_SMALL_FILE_BYTES, MAX_UNCHECKED_BYTES
 from filegrid.client.write import upload
 from filegrid.errors import (
     AlreadyExists,
